@@ -26,6 +26,7 @@
  *            ETIMEDOUT     the lock was not free in time, or the server did not answer
  *            EPROTO        the server is of another version, or a certificate is wrong or missing
  *            EROFS         an exclusive lock was asked for with a read-only certificate
+ *            ENOLCK        this machine has as many locks or ranges as the server allows
  *            EINTR         a signal handler has run while this thread waited
  *            ECANCELED     plumeria_lock_stop_now(), or the client is being closed
  *            ESTALE        the lease was lost, or the lock released before

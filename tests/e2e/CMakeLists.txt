@@ -30,7 +30,7 @@ set(full
   harness/harness harness/scripts
   monitoring/browser monitoring/dashboard monitoring/metrics monitoring/prometheus
   posix/exec posix/failed_writes posix/new_files posix/offsets posix/overload posix/space_back
-  posix/hosts
+  posix/hosts security/bounds
   security/cleartext security/containers security/expiry security/leaks security/rights
   security/names security/security)
 # These can also run side by side, but are too slow for ./test --full.
@@ -122,7 +122,7 @@ add_variant(coherence data SAMPLE VARIANTS asan tsan)
 # Programs whose longer loads show more than further rounds would. Those are left to the soak.
 set(large PART large-loads LABELS e2e ENVIRONMENT PLUMERIA_LONG=1)
 foreach(name applications/fio applications/stress_ng commands/backup commands/quota
-    commands/snapshot)
+    commands/snapshot security/bounds)
   string(REPLACE / . test e2e/large/${name})
   add_mount_test(NAME ${test} SCRIPT ${name}_test.py COST 300 ${large})
 endforeach()

@@ -174,6 +174,7 @@ void CoreWorld::carry_out_one(ClientNumber number, const Effect& effect, clerk::
     }
     case Effect::Kind::refused:
     case Effect::Kind::blocked:
+    case Effect::Kind::exceeded:
       client.waiting.erase(effect.waiter);
       say(absl::StrCat("is refused ", what));
       break;

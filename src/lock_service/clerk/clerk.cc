@@ -16,6 +16,7 @@
 #include "lock_service/clerk/servers/lock_servers.h"
 #include "runtime/base/coro/alarm.h"
 #include "runtime/base/coro/async.h"
+#include "runtime/base/log/limited_log.h"
 #include "runtime/base/log/log.h"
 #include "runtime/base/number.h"
 #include "runtime/base/testing/fault.h"
@@ -54,6 +55,7 @@ struct Clerk::State {
   void note_recoveries(const lock::Header& header);
   void receive_of_lease(std::size_t server, const lock::Header& header, const lock::Item& item);
   void receive_of_epoch(std::size_t server, const lock::Item& item);
+  void exceeded(const lock::Exceeded& item);
   void connected(net::PeerId peer);
   void ask_again();
 
@@ -77,6 +79,8 @@ struct Clerk::State {
   Notices notices{world, servers, locks, lease_client};
   UseQuestions use_questions{world, servers, locks, lease_client};
   std::uint64_t messages_received = 0;
+  TimePoint shed_at = TimePoint::min();  // when unused locks were last released because of a bound
+  LimitedLog excesses;
   // The newest epoch that a server has sent, and the highest count of recovered leases in that
   // epoch.
   std::pair<lock::Epoch, std::uint64_t> recoveries{};
@@ -172,6 +176,8 @@ void Clerk::State::receive_of_lease(std::size_t server, const lock::Header& head
   } else if (const auto* refused = std::get_if<lock::Refused>(&item)) {
     if (!servers.has(server, refused->name, header.epoch)) return;
     refused->range ? ranges.refused(*refused) : locks.refused(*refused);
+  } else if (const auto* excess = std::get_if<lock::Exceeded>(&item)) {
+    if (servers.has(server, excess->request.name, header.epoch)) exceeded(*excess);
   } else if (const auto* revoke = std::get_if<lock::Revoke>(&item)) {
     if (!servers.has(server, revoke->name, header.epoch)) return;
     if (!lock::is_dispensable(revoke->name, revoke->is_try)) {
@@ -201,6 +207,9 @@ void Clerk::State::receive_of_epoch(std::size_t server, const lock::Item& item) 
   } else if (const auto* answer = std::get_if<lock::Renewed>(&item)) {
     lease_client.renewed(answer->sent, answer->terms, answer->wall);
   } else if (const auto* file_lock = std::get_if<lock::FileLockAnswer>(&item)) {
+    if (file_lock->result == lock::FileLockResult::exceeded) {
+      excesses.line(now(), Severity::warning, "clerk: this machine has too many file locks");
+    }
     file_locks.answered(*file_lock);
   } else if (const auto* recall = std::get_if<lock::DelegationRecall>(&item)) {
     file_locks.recalled(recall->inode);
@@ -223,6 +232,22 @@ void Clerk::State::receive_of_epoch(std::size_t server, const lock::Item& item) 
   } else if (const auto* evicted = std::get_if<lock::Evicted>(&item)) {
     if (options.on_evicted && !lease_client.is_over()) options.on_evicted(evicted->why);
   }
+}
+
+// Cached locks must not make a call fail. So the request is left to be repeated if there were any
+// to release, or if it was sent before their release.
+void Clerk::State::exceeded(const lock::Exceeded& item) {
+  const lock::Refused& request = item.request;
+  const std::optional<TimePoint> sent =
+      request.range ? ranges.programs().sent_at(request) : locks.core().sent_at(request);
+  if (!sent || *sent <= shed_at || lease_client.is_over()) return;
+  const bool has_shed_ranges = ranges.shed(request.name);
+  if (locks.shed() || has_shed_ranges) {
+    shed_at = now();
+    return;
+  }
+  excesses.line(now(), Severity::warning, "clerk: " + item.why);
+  request.range ? ranges.exceeded(item) : locks.exceeded(item);
 }
 
 void Clerk::State::connected(net::PeerId peer) {

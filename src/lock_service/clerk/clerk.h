@@ -34,7 +34,8 @@
 // Errors      Errc::lost after the loss of the lease, Errc::shut_down after leave(), Errc::again
 //             for a refused try, and Errc::unavailable if the server does not answer. A wait for a
 //             lock never returns unavailable: it lasts as long as the outage.
-//             Errc::read_only for an exclusive lock under a read-only lease.
+//             Errc::read_only for an exclusive lock under a read-only lease. Errc::no_lock at a
+//             bound of the server (docs/design/security.md, "Bounds").
 #pragma once
 
 #include <cstdint>
@@ -95,6 +96,8 @@ class RevokeHandler {
   // because the file is in use here. Called only for the classes open and program, and for the
   // prefetch of an inode's lock; the server refuses any other try that conflicts.
   virtual bool may_take(LockName name) = 0;
+  // The server allows no more locks, so the open locks of this inode should go. Must not wait.
+  virtual void forget_if_unused(LockName /*inode*/) {}
 
   // The lease could not be renewed. Invalidate the kernel's caches before `deadline`. In a process
   // that was stopped, the deadline may have passed already.

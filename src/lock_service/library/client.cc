@@ -304,6 +304,7 @@ Task<void> Client::serve(std::shared_ptr<Call> call) {
     if (pin.error().code == Errc::again) call->ended = EBUSY;
     if (pin.error().code == Errc::shut_down) call->ended = ECANCELED;
     if (pin.error().code == Errc::read_only) call->ended = EROFS;
+    if (pin.error().code == Errc::no_lock) call->ended = ENOLCK;
   }
   answer(*call, call->ended, nullptr);
 }

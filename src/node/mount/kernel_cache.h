@@ -87,6 +87,8 @@ class KernelCache : public fs::Upcalls {
     if (!(path + "/").starts_with(root + "/")) return mount_point + ": " + path;
     return mount_point + path.substr(root.size());
   }
+  // Asks the kernel to forget the inode unless a process uses it. Never waits.
+  virtual void prune_unused(fs::InodeNumber) {}
 };
 
 // The KernelCache of a mount that has no kernel above it, or whose contents never change, as those

@@ -173,6 +173,9 @@ struct Mount::State : clerk::RevokeHandler {
   Task<void> prepare_release(lock::LockName name, lock::Mode keep) override;
   void revoke_ended(lock::LockName name, lock::Mode keep) override;
   bool may_take(lock::LockName name) override;
+  void forget_if_unused(lock::LockName inode) override {
+    kernel.prune_unused(fs::InodeNumber{inode.number});
+  }
   Task<void> suspended(TimePoint deadline) override;
   void resumed() override;
   void lost(std::string_view reason) override;

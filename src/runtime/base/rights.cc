@@ -34,6 +34,9 @@ Identity Identity::of(PeerRole role, std::string_view name, CertificateId certif
   identity.role = role;
   identity.name = name;
   identity.principal = Principal{checksum(as_bytes(name), raw(role)) | 1};
+  const bool is_by_host = identity.may(Right::write) && address.contains(':');
+  const std::string_view host = address.substr(0, is_by_host ? address.rfind(':') : 0);
+  identity.machine = MachineKey{checksum(as_bytes(host), raw(identity.principal)) | 1};
   identity.certificate = certificate;
   identity.description = absl::StrCat(std::string(name), " (", role_name(role));
   if (certificate != CertificateId::none) {

@@ -62,9 +62,14 @@ std::string to_string(CertificateId id);  // 16 hexadecimal digits
 // stays the same when a machine's certificate is renewed.
 enum class Principal : std::uint64_t { none = 0 };
 
+// What a server's bounds apply to (docs/design/security.md, "Bounds"). For a peer that may write it
+// is the principal at one host, because a whole cluster may share a key. For any other it is the
+// principal. MachineKey::none is the server's own process, which has no bounds.
+enum class MachineKey : std::uint64_t { none = 0 };
+
 struct Identity {
-  // `name` is that of the machine in its certificate, or "user N". `address` is only for
-  // `description`, and may be empty.
+  // `name` is that of the machine in its certificate, or "user N". `address` is HOST:PORT,
+  // or else only a part of `description`, and may be empty.
   static Identity of(PeerRole role, std::string_view name, CertificateId certificate = {},
                      std::string_view address = {});
   // The identity of a peer on a transport that does not authenticate, as within one process. It is
@@ -81,18 +86,21 @@ struct Identity {
     if (role == PeerRole::read_only && !is_read_only) return false;
     return may(Right::administer) || principal == owner;
   }
-  // How many of a server's `total` connections, sessions or leases all peers of this principal
-  // may take together. Those that may not write must leave enough for the others.
-  std::size_t quota_of(std::size_t total) const {
+  // Whether its machine, which has `owned` of a server's `total` connections, sessions or leases,
+  // may have another while `used` are taken. Some are always left for other machines that write.
+  bool may_take_place(std::size_t owned, std::size_t used, std::size_t total) const {
     constexpr std::size_t of_local_user_max = 512;
-    if (may(Right::write)) return total;
-    return may(Right::read) ? total / 4 : std::min(total / 4, of_local_user_max);
+    if (machine == MachineKey::none) return true;
+    if (may(Right::write)) return owned < total / 4 || used < total - total / 32;
+    return owned < total / 4 && used < total - total / 8 &&
+           (may(Right::read) || owned < of_local_user_max);
   }
   // Why `what` is not allowed to this peer, in words for its user. Errc::not_permitted.
   Error refusal(std::string_view what) const;
 
   PeerRole role = PeerRole::none;
   Principal principal{};
+  MachineKey machine{};
   CertificateId certificate{};  // none: it has shown none
   std::string description;      // for the log: "node7 (read-only, certificate 5f…) at HOST:PORT"
   std::string name;

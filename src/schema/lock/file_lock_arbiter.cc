@@ -90,10 +90,13 @@ bool FileLockArbiter::would_deadlock(LeaseNumber from, const FileLock& lock) con
   return false;
 }
 
-void FileLockArbiter::count_locks(std::map<LeaseNumber, std::uint64_t>& counts) const {
-  for (const auto& [file, owners] : files_) {
-    for (const auto& [owner, held] : owners) counts[owner.lease] += held.size();
-  }
+std::uint64_t FileLockArbiter::count_of(LeaseNumber lease) const {
+  const auto count = counts_.find(lease);
+  return count == counts_.end() ? 0 : count->second;
+}
+
+void FileLockArbiter::recount(LeaseNumber lease, std::size_t before, std::size_t after) {
+  if ((counts_[lease] += after - before) == 0) counts_.erase(lease);
 }
 
 void FileLockArbiter::report_release(LeaseNumber from, const std::vector<FileLock>& held,
@@ -110,7 +113,9 @@ void FileLockArbiter::change(LeaseNumber from, const FileLock& lock) {
   auto file = files_.try_emplace(file_of(lock)).first;
   auto owner = file->second.try_emplace(Owner{from, lock.owner}).first;
   report_release(from, owner->second, lock);
+  const std::size_t before = owner->second.size();
   lock::apply(owner->second, lock);
+  recount(from, before, owner->second.size());
   if (owner->second.empty()) file->second.erase(owner);
   if (file->second.empty()) files_.erase(file);
 }
@@ -163,11 +168,14 @@ void FileLockArbiter::drop(LeaseNumber from, const FileLock& lock) {
   auto file = files_.find(file_of(lock));
   if (file == files_.end()) return;
   const auto owner = file->second.extract(Owner{from, lock.owner});
-  if (owner) report_release(from, owner.mapped());
+  if (!owner) return;
+  report_release(from, owner.mapped());
+  recount(from, owner.mapped().size(), 0);
   if (file->second.empty()) files_.erase(file);
 }
 
 void FileLockArbiter::drop_file(std::uint64_t inode) {
+  for_each_owner(inode, [this](LeaseNumber of, const auto& held) { recount(of, held.size(), 0); });
   files_.erase({inode, false});
   files_.erase({inode, true});
 }
@@ -226,6 +234,7 @@ void FileLockArbiter::drop_lease(LeaseNumber lease, Answers& out) {
     if (removed > 0) changed.push_back(file->first);
     file = file->second.empty() ? files_.erase(file) : std::next(file);
   }
+  counts_.erase(lease);
   for (File file : changed) wake(file, out);
 }
 
@@ -258,13 +267,16 @@ std::vector<FileLock> FileLockArbiter::locks() const {
 }
 
 void FileLockArbiter::check_invariants() const {
+  std::map<LeaseNumber, std::uint64_t> counts;
   for (const auto& [file, owners] : files_) {
     CHECK(!owners.empty());
     for (const auto& [owner, held] : owners) {
       CHECK(!held.empty());
+      counts[owner.lease] += held.size();
       for (const FileLock& lock : held) CHECK(conflicting(owner.lease, lock) == nullptr);
     }
   }
+  CHECK(counts == counts_);
   for (const Waiting& waiting : waiting_) {
     CHECK(conflicting(waiting.lease, waiting.lock) != nullptr);
   }

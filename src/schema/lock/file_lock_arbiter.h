@@ -73,8 +73,7 @@ class FileLockArbiter {
   std::vector<Owner> blockers(LeaseNumber from, const FileLock& lock) const;
   // Whether `owner` is one of blockers(from, lock).
   bool blocks(Owner owner, LeaseNumber from, const FileLock& lock) const;
-  // Adds the number of locks that each lease has to `counts`.
-  void count_locks(std::map<LeaseNumber, std::uint64_t>& counts) const;
+  std::uint64_t count_of(LeaseNumber lease) const;  // of its locks
   // The files on which the lease has locks. A file with both kinds appears twice.
   std::vector<std::uint64_t> files_of(LeaseNumber lease) const;
   bool is_locked(std::uint64_t inode) const;
@@ -101,12 +100,14 @@ class FileLockArbiter {
   FileLock test(LeaseNumber from, FileLock lock) const;
   bool is_blocked(Waiting& waiting) const;
   void wake(File file, Answers& out);
+  void recount(LeaseNumber lease, std::size_t before, std::size_t after);
   void report_release(LeaseNumber from, const std::vector<FileLock>& held,
                       const FileLock& range = {}) const;
 
   OnRelease on_release_;
   std::map<File, Owners> files_;
   std::vector<Waiting> waiting_;
+  std::map<LeaseNumber, std::uint64_t> counts_;  // of the leases that have locks
 };
 
 }  // namespace plumeria::lock

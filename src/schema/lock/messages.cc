@@ -75,6 +75,7 @@ std::string details(const Serve& i) { return " at " + i.address + (i.leaves ? " 
 std::string details(const Evict& i) { return StrCat(" lease=", raw(i.lease), ": ", i.why); }
 std::string details(const Joined& i) { return StrCat(" lease=", raw(i.lease), " slot=", i.slot); }
 std::string details(const Refused& i) { return about(i) + text_of(i.range); }
+std::string details(const Exceeded& i) { return StrCat(details(i.request), " ", i.why); }
 std::string details(const Recall& i) { return " " + to_string(i.name); }
 std::string details(const ReleaseImages& i) { return text_of(i); }
 std::string details(const GrantImages& i) { return text_of(i); }
@@ -151,7 +152,8 @@ std::string details(const ChangesForwarded& i) {
 }
 std::string details(const DelegationRecall& i) { return StrCat(" inode=", i.inode); }
 std::string details(const FileLockAnswer& i) {
-  constexpr const char* names[] = {"?", "ok", "again", "deadlock", "interrupted", "delegated"};
+  constexpr const char* names[] = {"?",           "ok",        "again",   "deadlock",
+                                   "interrupted", "delegated", "exceeded"};
   return StrCat(" call ", raw(i.call), " ", names[raw(i.result)]);
 }
 

@@ -665,6 +665,15 @@ struct Refused {
   void fields(auto& wire) { wire(name, sequence, range); }
   friend bool operator==(const Refused&, const Refused&) = default;
 };
+// The answer to a request that would take its sender's machine beyond a bound
+// (lockd/rights/peer_bounds.h). Nothing of the request was carried out, so it may be repeated.
+struct Exceeded {
+  static constexpr ItemType type{111, "exceeded"};
+  Refused request;
+  std::string why;
+  void fields(auto& wire) { wire(request, why); }
+  friend bool operator==(const Exceeded&, const Exceeded&) = default;
+};
 // Asks a holder to release the lock, or to downgrade it if `keep` is shared. With `is_try` the
 // holder may answer Keep instead.
 struct Revoke {
@@ -835,9 +844,10 @@ enum class FileLockResult : std::uint8_t {
   deadlock = 3,
   interrupted = 4,
   delegated = 5,  // Nothing was done, because the caller has the file's delegation.
+  exceeded = 6,   // Nothing was done, because of a bound. Programs of 1.3 never get this.
 };
 constexpr bool is_known(FileLockResult result) {
-  return result >= FileLockResult::ok && result <= FileLockResult::delegated;
+  return result >= FileLockResult::ok && result <= FileLockResult::exceeded;
 }
 struct FileLockAnswer {
   static constexpr ItemType type{76, "file lock answer"};
@@ -861,7 +871,7 @@ using Item = std::variant<
     Subscribe, ChangesWanted, ChangesForwarded, FileLockReclaim, EndSilentLeases, SilentLeases,
     Notice, NoticeTaken, ListenedGrant, Listeners, NoticeForwarded, NoticeConfirmed,
     FileLockInquiry, AccessesMade, AccessesStored, AccessPageWanted, AccessPage, AccessesForwarded,
-    UseQuestion, UseClaim, UsedGrant, UseQuestionForwarded, UseAnswer>;
+    UseQuestion, UseClaim, UsedGrant, UseQuestionForwarded, UseAnswer, Exceeded>;
 
 struct Header {
   Direction direction = Direction::from_clerk;

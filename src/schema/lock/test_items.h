@@ -88,6 +88,7 @@ inline std::vector<Item> server_items() {
           Left{},
           Grant{some_name, Sequence{4}, Mode::shared, 13},
           Refused{some_name, Sequence{4}},
+          Exceeded{{some_name, Sequence{4}}, "full"},
           Revoke{some_name, Sequence{4}, Mode::none, true, 12},
           Grant{some_name, Sequence{4}, Mode::shared, 13, all_bytes},
           Refused{some_name, Sequence{4}, Range{1, 2}},

@@ -12,6 +12,7 @@
 #include "runtime/base/coro/async.h"
 #include "runtime/base/log/limited_log.h"
 #include "runtime/base/log/log.h"
+#include "runtime/base/memory_charge.h"
 #include "runtime/base/number.h"
 #include "runtime/base/testing/fault.h"
 #include "virtual_disk/disk/scrub_register.h"
@@ -130,13 +131,14 @@ bool is_audited(Operation operation) {
 struct DiskServer::State {
   struct Client {
     Client(PeerId p, const Identity& opener, std::uint64_t n, TimePoint now,
-           const DiskServerOptions& options)
+           const DiskServerOptions& options, MemoryCharge::Totals& memory)
         : peer(p),
           owner(opener.principal),
           is_read_only(opener.role == PeerRole::read_only),
           nonce(n),
           last_used(now),
-          session(options.requests_max, options.answers_max, options.bytes_max) {}
+          session(options.requests_max, options.answers_max, options.bytes_max),
+          charge(memory, opener.machine) {}
     bool is_open_to(const Identity& who) const { return who.may_act_for(owner, is_read_only); }
     PeerId peer;  // who sent the last message of this session
     Principal owner;
@@ -145,6 +147,7 @@ struct DiskServer::State {
     std::uint64_t nonce;
     TimePoint last_used;
     Session session;
+    MemoryCharge charge;
   };
 
   State(World w, net::Transport& t, disk::VirtualDisk& d, std::uint64_t i, DiskServerOptions o)
@@ -170,7 +173,8 @@ struct DiskServer::State {
   void send_answer(PeerId to, Bytes head, SharedBytes payload);
   void drop_idle();
   bool evict_sessions(const Identity& opener);
-  bool evict_oldest(std::optional<Principal> owner);
+  bool evict_oldest(std::optional<MachineKey> machine);
+  bool make_room(const Client& client, std::uint64_t bytes);
   lock::StorePosition position() const {
     return options.history == nullptr ? lock::StorePosition() : options.history->position();
   }
@@ -183,6 +187,7 @@ struct DiskServer::State {
   disk::VirtualDisk& disk;
   const std::uint64_t incarnation;
   const DiskServerOptions options;
+  MemoryCharge::Totals memory;
   std::map<std::uint64_t, Client> clients;  // by session number
   bool stopping = false;
   std::uint64_t executing = 0;
@@ -280,8 +285,8 @@ void DiskServer::State::open(PeerId from, const disk::wire::Open& message) {
     // The number is random, so that no client can name it by accident.
     std::uint64_t number = 0;
     while (number == 0 || clients.contains(number)) number = world.random.next();
-    found =
-        clients.try_emplace(number, from, sender, message.nonce, world.clock.now(), options).first;
+    const TimePoint now = world.clock.now();
+    found = clients.try_emplace(number, from, sender, message.nonce, now, options, memory).first;
   }
   Client& client = found->second;
   client.peer = from;
@@ -303,8 +308,14 @@ void DiskServer::State::request(PeerId from, Request message, Bytes payload) {
   client.connected = true;
   client.last_used = world.clock.now();
   ++counters.requests;
-  switch (client.session.arrive(message.number, message.answered_below,
-                                memory_needed(message, payload.size()))) {
+  const Session::Arrival arrival = client.session.arrive(message.number, message.answered_below,
+                                                         memory_needed(message, payload.size()));
+  const bool is_new = arrival == Session::Arrival::execute;
+  const bool has_room = !is_new || make_room(client, client.session.memory());
+  if (!has_room) client.session.forget(message.number);
+  client.charge.set(client.session.memory());
+  if (!has_room) return garbage(from, "its machine has too many requests under way");
+  switch (arrival) {
     case Session::Arrival::execute:
       ++executing;
       scope.spawn(execute(from, std::move(message), share_and_recycle(std::move(payload))));
@@ -339,6 +350,7 @@ Task<void> DiskServer::State::execute(PeerId from, Request request, SharedBytes 
   } else {
     client.session.answered(number, head);
   }
+  client.charge.set(client.session.memory());
   send_answer(client.peer, std::move(head), std::move(answer.payload));
   if (--executing == 0) ended.notify_all();
 }
@@ -516,22 +528,34 @@ void DiskServer::State::drop_idle() {
 // Makes way for a new session of `opener`. Returns false if it has used up its quota, and all its
 // sessions are busy.
 bool DiskServer::State::evict_sessions(const Identity& opener) {
-  const auto is_its_own = [&](const auto& entry) { return entry.second.owner == opener.principal; };
-  if (!opener.may(Right::write)) {
-    const auto owned = static_cast<std::size_t>(std::ranges::count_if(clients, is_its_own));
-    if (owned >= opener.quota_of(options.sessions_max) && !evict_oldest(opener.principal)) {
-      return false;
-    }
+  const auto owned = static_cast<std::size_t>(std::ranges::count_if(
+      clients, [&](const auto& entry) { return entry.second.charge.machine() == opener.machine; }));
+  // Only its own number counts against a machine, because any idle session gives way below.
+  if (!opener.may_take_place(owned, owned, options.sessions_max) && !evict_oldest(opener.machine)) {
+    return false;
   }
   while (clients.size() >= options.sessions_max && evict_oldest(std::nullopt)) {
   }
   return true;
 }
 
-bool DiskServer::State::evict_oldest(std::optional<Principal> owner) {
+// Returns whether the client's memory may grow to `bytes`. Replies that a larger idle session of
+// its machine has never acknowledged do not keep it from that.
+bool DiskServer::State::make_room(const Client& client, std::uint64_t bytes) {
+  if (client.charge.allows(bytes)) return true;
+  std::erase_if(clients, [&](const auto& entry) {
+    const Client& other = entry.second;
+    return other.charge.machine() == client.charge.machine() && other.session.under_way() == 0 &&
+           other.charge.bytes() > client.charge.bytes() && !client.charge.allows(bytes);
+  });
+  return client.charge.allows(bytes);
+}
+
+bool DiskServer::State::evict_oldest(std::optional<MachineKey> machine) {
   auto oldest = clients.end();
   for (auto it = clients.begin(); it != clients.end(); ++it) {
-    if (it->second.session.under_way() > 0 || (owner && it->second.owner != *owner)) continue;
+    if (it->second.session.under_way() > 0) continue;
+    if (machine && it->second.charge.machine() != *machine) continue;
     if (oldest == clients.end() || it->second.last_used < oldest->second.last_used) oldest = it;
   }
   if (oldest == clients.end()) return false;

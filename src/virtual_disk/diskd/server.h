@@ -7,7 +7,8 @@
 //             the first reply before it sends the next request.
 // Limits      DiskServerOptions bounds the sessions and, for each, the requests in flight, the
 //             remembered replies and the unread bytes. A client that has too much in flight or
-//             unread, or sends a malformed message, is disconnected.
+//             unread, or sends a malformed message, is disconnected. So is one whose request would
+//             take the sessions of its machine beyond MemoryCharge::of_machine_max.
 // Rights      A request for which its sender lacks the right (diskd/operation_rights.h) fails with
 //             Errc::not_permitted. A session belongs to whoever opened it. Creating and deleting
 //             snapshots is logged with who did it.

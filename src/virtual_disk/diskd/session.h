@@ -45,6 +45,8 @@ class Session {
   // The numbers of requests in flight, and of replies that are kept.
   std::size_t under_way() const { return under_way_.size(); }
   std::size_t remembered() const { return answers_.size(); }
+  // About how many bytes both take.
+  std::uint64_t memory() const { return bytes_ + 256 * answers_.size(); }
 
  private:
   void end(std::uint64_t number);

@@ -67,11 +67,14 @@ class Client:
             data += part
         return data
 
-    def exchange(self, channel, body):
-        """Sends a message, and returns the next one that arrives."""
+    def send(self, channel, body):
         head = struct.pack("<IIB7x", len(body), len(body), channel)
         sums = struct.pack("<II", checksum(head) & 0xffffffff, checksum(body) & 0xffffffff)
         self.socket.sendall(head + sums + body)
+
+    def exchange(self, channel, body):
+        """Sends a message, and returns the next one that arrives."""
+        self.send(channel, body)
         return self.receive()
 
     def receive(self):

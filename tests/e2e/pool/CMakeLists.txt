@@ -52,6 +52,7 @@ foreach(program coherence/claims coherence/events coherence/names coherence/raci
 endforeach()
 add_on_a_pool(memstore crash/lost_files PART pool)
 add_on_a_pool(memstore commands/size PART pool)
+add_on_a_pool(memstore security/bounds PART pool)
 add_on_a_pool(memstore commands/take_over PART pool)
 add_on_a_pool(memstore commands/upgrading PART pool)
 add_on_a_pool(memstore security/neighbours PART pool ALONE)

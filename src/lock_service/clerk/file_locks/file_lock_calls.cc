@@ -62,6 +62,9 @@ Task<Status> FileLockCalls::set(FileLock lock, bool wait, std::uint64_t request)
   Task<Answer> calling = call(lock::FileLockKind::set, lock, wait, request);
   CO_TRY(const lock::FileLockAnswer answer, co_await calling);
   if (answer.result == lock::FileLockResult::ok) co_return Status{};
+  if (answer.result == lock::FileLockResult::exceeded) {
+    co_return fail_because(Errc::no_lock, "this machine has too many file locks");
+  }
   const Errc code = answer.result == lock::FileLockResult::again      ? Errc::again
                     : answer.result == lock::FileLockResult::deadlock ? Errc::deadlock
                                                                       : Errc::interrupted;

@@ -381,6 +381,7 @@ void ClerkCore::Entry::unpin(Mode mode) {
 bool ClerkCore::unpin_quietly(LockName name, Mode mode) {
   Entry* entry = find(name);
   CHECK(entry != nullptr);
+  may_have_unused_ = true;
   if (needs_advance(*entry) && !lost_) return false;
   entry->unpin(mode);
   return true;
@@ -433,6 +434,7 @@ void ClerkCore::grant(TimePoint now, const lock::Grant& grant, Effects& out) {
     return;
   }
   set_held(*entry, grant.mode);
+  may_have_unused_ = true;
   entry->fence = grant.fence;
   entry->granted_at = now;
   linger_.granted(now, entry->use, grant.mode, now - entry->asked_at);
@@ -467,6 +469,23 @@ void ClerkCore::refused(TimePoint now, const lock::Refused& refused, Effects& ou
   }
   entry->waiters = std::move(rest);
   advance(now, *entry, out);
+}
+
+std::optional<TimePoint> ClerkCore::sent_at(const lock::Refused& request) const {
+  const Entry* const entry = awake(request.name);
+  if (entry == nullptr || entry->asked == Mode::none || entry->sequence != request.sequence) {
+    return std::nullopt;
+  }
+  return entry->ask_again_at - entry->ask_again_after;
+}
+
+void ClerkCore::exceeded(TimePoint now, LockName name, Effects& out) {
+  Entry& entry = *awake(name);
+  answered(entry, false, out);
+  for (const Entry::Waiter& waiter : std::exchange(entry.waiters, {})) {
+    out.push_back(to_waiter(Kind::exceeded, entry, waiter));
+  }
+  advance(now, entry, out);
 }
 
 void ClerkCore::revoke(TimePoint now, const lock::Revoke& revoke, Effects& out) {

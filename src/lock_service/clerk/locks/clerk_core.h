@@ -52,6 +52,7 @@ struct Effect {
     granted,          // waiter: it has its pin
     refused,          // waiter: its try was refused
     blocked,          // waiter: the lock has a delta that the disk refuses
+    exceeded,         // waiter: the server allows no more locks
     lost,             // waiter: the lease is gone
     prefetched,       // prefetch, count: all are answered, `count` were granted
   };
@@ -134,6 +135,14 @@ class ClerkCore {
   void grant(TimePoint now, const lock::Grant& grant, Effects& out);
   void refused(TimePoint now, const lock::Refused& refused, Effects& out);
   void revoke(TimePoint now, const lock::Revoke& revoke, Effects& out);
+  // When the request was last sent, or nothing if it is over.
+  std::optional<TimePoint> sent_at(const lock::Refused& request) const;
+  // The server allows no more locks, so the waiters fail. Requires: the request is not over.
+  void exceeded(TimePoint now, LockName name, Effects& out);
+  // Releases some thousand unused locks of inodes and programs. Returns whether there were any.
+  bool shed(TimePoint now, Effects& out);
+  // Returns the inode locks that belong to some thousand sleeping open locks, others each time.
+  std::vector<LockName> next_held_inodes();
   // The answer to the effect ask_may_take, whose `sequence` and `round` it repeats. If `may` is
   // false, the try is refused. For an inode's lock, `keep` is the mode to keep otherwise.
   void may_take(TimePoint now, LockName name, Sequence sequence, std::uint64_t round, bool may,
@@ -292,13 +301,15 @@ class ClerkCore {
 
   ClerkCoreOptions options_;
   bool usable_ = false, lost_ = false;
+  bool may_have_unused_ = false;  // False: shed() would search in vain.
   absl::flat_hash_map<LockName, std::unique_ptr<Entry>> entries_;
   // The LRU list of all entries, roughly from the least recently used on. Its order follows from
   // the calls, so it is the same in every run.
   Entry* oldest_ = nullptr;
   Entry* newest_ = nullptr;
-  absl::btree_set<Asleep, ByName> asleep_;  // none of them is in entries_
-  LockName last_evicted_;                   // cursor of evict() in asleep_
+  absl::btree_set<Asleep, ByName> asleep_;          // none of them is in entries_
+  LockName last_evicted_;                           // cursor of evict() in asleep_
+  LockName last_pruned_{lock::LockClass::open, 0};  // cursor of next_held_inodes() in asleep_
   LockName last_looked_at_;  // cursor of the running scan for unused locks in asleep_
   TimePoint next_look_asleep_{};
   absl::btree_set<LockName> outstanding_;                           // with a request outstanding

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "lock_service/clerk/locks/clerk_core.h"
+#include "schema/lock/open_locks.h"
 
 namespace plumeria::clerk {
 namespace {
@@ -12,6 +13,7 @@ namespace {
 constexpr int evict_looks = 16;
 constexpr int unused_looks = 1000;       // entries examined in one tick
 constexpr Duration unused_pause = 20ms;  // between two such ticks, for sleeping locks
+constexpr std::size_t shed_together = 4096;
 
 }  // namespace
 
@@ -81,6 +83,40 @@ void ClerkCore::evict(TimePoint now, Effects& out) {
     ++given;
     begin_release(now, entry, Mode::none, out);
   }
+}
+
+bool ClerkCore::shed(TimePoint now, Effects& out) {
+  if (!may_have_unused_ || lost_) return false;
+  std::vector<LockName> names;
+  for (auto at = asleep_.lower_bound(LockName{lock::LockClass::inode, 0});
+       at != asleep_.end() && at->lock_class == lock::LockClass::inode &&
+       names.size() < shed_together;
+       ++at) {
+    names.push_back(at->name());
+  }
+  for (const Entry* entry = oldest_; entry != nullptr && names.size() < shed_together;
+       entry = entry->newer) {
+    const lock::LockClass kind = entry->name.lock_class;
+    if ((kind == lock::LockClass::inode || kind == lock::LockClass::program) && entry->idle() &&
+        entry->held != Mode::none && entry->stage == Entry::Stage::none) {
+      names.push_back(entry->name);
+    }
+  }
+  std::erase(names, options_.presence);
+  for (const LockName name : names) give_back(now, name, out);
+  may_have_unused_ = !names.empty();
+  return may_have_unused_;
+}
+
+std::vector<LockName> ClerkCore::next_held_inodes() {
+  std::vector<LockName> inodes;
+  for (auto at = asleep_.upper_bound(last_pruned_); inodes.size() < shed_together; ++at) {
+    const bool is_open = at != asleep_.end() && at->lock_class == lock::LockClass::open;
+    last_pruned_.number = is_open ? at->number : 0;
+    if (!is_open) break;
+    inodes.push_back(lock::inode_lock_of(at->name()));
+  }
+  return inodes;
 }
 
 TimePoint ClerkCore::next_look_for_unused() const {

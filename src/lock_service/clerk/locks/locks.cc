@@ -81,6 +81,8 @@ Task<Status> Locks::wait_for_pin(LockName name, Mode mode, WaitPolicy policy,
       co_return fail(Errc::again, lock::to_string(name));
     case Waited::blocked:
       co_return fail(Errc::io, lock::to_string(name) + " has changes that the disk refuses");
+    case Waited::exceeded:
+      co_return fail_because(Errc::no_lock, why_exceeded_);
     case Waited::lost:
       co_return fail(*why_over_);
   }
@@ -174,6 +176,19 @@ void Locks::granted(const lock::Grant& grant, bool is_listened, lock::FileUsers 
 void Locks::refused(const lock::Refused& refused) {
   core_.refused(now(), refused, effects_);
   process();
+}
+
+void Locks::exceeded(const lock::Exceeded& item) {
+  why_exceeded_ = item.why;
+  core_.exceeded(now(), item.request.name, effects_);
+  process();
+}
+
+bool Locks::shed() {
+  const bool has_shed = core_.shed(now(), effects_);
+  process();
+  for (const LockName inode : core_.next_held_inodes()) handler_->forget_if_unused(inode);
+  return has_shed;
 }
 
 void Locks::revoked(const lock::Revoke& revoke) {
@@ -330,6 +345,9 @@ void Locks::carry_out(const Effect& effect) {
       break;
     case Effect::Kind::blocked:
       finish_waiter(effect.waiter, Waited::blocked);
+      break;
+    case Effect::Kind::exceeded:
+      finish_waiter(effect.waiter, Waited::exceeded);
       break;
     case Effect::Kind::lost:
       finish_waiter(effect.waiter, Waited::lost);

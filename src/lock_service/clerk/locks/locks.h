@@ -7,8 +7,8 @@
 //             returns.
 // Ownership   Borrows the servers and the options. Owns the running calls of the handler.
 // Threads     Every call comes from the executor.
-// Errors      A wait fails with Errc::again (a refused try, or a revoke), Errc::interrupted, or the
-//             error that was given to end().
+// Errors      A wait fails with Errc::again (a refused try, or a revoke), Errc::interrupted,
+//             Errc::no_lock, or the error that was given to end().
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -17,6 +17,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <optional>
+#include <string>
 #include <string_view>
 #include <utility>
 #include <vector>
@@ -88,6 +89,9 @@ class Locks {
   void intact(const lock::Intact& item) { last_intact_ = item; }
   void refused(const lock::Refused& refused);
   void revoked(const lock::Revoke& revoke);
+  // These work as in ClerkCore. shed() also asks the handler to let go of held inodes.
+  void exceeded(const lock::Exceeded& item);
+  bool shed();
   // The servers have changed. Returns the held locks for the report.
   std::vector<lock::Hold> rejoin();
   // Resends all outstanding requests.
@@ -115,7 +119,7 @@ class Locks {
   void abandon_calls();
 
  private:
-  enum class Waited { pinned, refused, blocked, lost };
+  enum class Waited { pinned, refused, blocked, exceeded, lost };
   struct Cancellable {
     LockName name;
     WaiterId waiter{};
@@ -143,6 +147,7 @@ class Locks {
   Effects effects_;  // not yet carried out
   bool processing_ = false, suspended_ = false, is_abandoned_ = false;
   std::optional<Error> why_over_;
+  std::string why_exceeded_;
   absl::flat_hash_map<WaiterId, Promise<Waited>> waiters_;
   absl::flat_hash_map<std::uint64_t, Cancellable> cancellable_;  // by the caller's number
   absl::flat_hash_map<PrefetchId, Promise<std::size_t>> prefetches_;

@@ -59,6 +59,7 @@ RangeCore::Place ProgramRangeCore::place_of(const RangeUse& use) {
 }
 
 void ProgramRangeCore::end(TimePoint now, const RangeUse& use, RangeEffects& out) {
+  may_have_unpinned_ |= !place_of(use)->second.waits();
   const Place place = place_of(use);
   if (place->second.waits()) return release_all(place, out);
   const Range range = place->second.pins.extract(use.number).mapped().range;
@@ -181,6 +182,22 @@ void ProgramRangeCore::limit_grants(RangeEffects& out) {
     last_evicted_ = place->first;
     if (place->second.pins.empty()) release_all(place, out);
   }
+}
+
+bool ProgramRangeCore::shed(LockName name, RangeEffects& out) {
+  constexpr std::size_t others_max = 4096;
+  if (!may_have_unpinned_) return false;
+  const std::size_t before = entries_.size();
+  const auto release_if_unpinned = [&](Place place) {
+    if (!place->second.waits() && place->second.pins.empty()) release_all(place, out);
+  };
+  for_each_of(name, release_if_unpinned);
+  for (auto next = entries_.begin();
+       next != entries_.end() && before - entries_.size() < others_max;) {
+    release_if_unpinned(next++);
+  }
+  may_have_unpinned_ = entries_.size() < before;
+  return may_have_unpinned_;
 }
 
 // ---- Queries ----

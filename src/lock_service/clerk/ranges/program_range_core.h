@@ -33,6 +33,9 @@ class ProgramRangeCore final : public RangeCore {
   void end(TimePoint now, const RangeUse& use, RangeEffects& out);
   // Makes the use's pin a shared one. Requires: the use is pinned.
   void weaken(const RangeUse& use, RangeEffects& out);
+  // Releases the unpinned grants of this lock, and some thousand others. Returns whether there were
+  // any.
+  bool shed(lock::LockName name, RangeEffects& out);
 
   // For a pinned use: the fence number of its grant, and the strongest mode that it may keep.
   std::uint64_t fence(const RangeUse& use) const;
@@ -56,6 +59,7 @@ class ProgramRangeCore final : public RangeCore {
   RangeCoreOptions options_;
   Key last_evicted_;
   std::uint64_t last_use_ = 0;
+  bool may_have_unpinned_ = false;  // False: shed() would search in vain.
 };
 
 }  // namespace plumeria::clerk

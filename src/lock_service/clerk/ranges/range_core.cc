@@ -84,6 +84,12 @@ void RangeCore::refused(const lock::Refused& refused, RangeEffects& out) {
   erase(place);
 }
 
+std::optional<TimePoint> RangeCore::sent_at(const lock::Refused& request) const {
+  const auto place = entries_.find({request.name, request.sequence});
+  if (place == entries_.end() || !place->second.waits()) return std::nullopt;
+  return place->second.due - place->second.ask_again_after;
+}
+
 void RangeCore::revoke(const lock::Revoke& revoke, RangeEffects& out) {
   const Place place = entries_.find({revoke.name, revoke.sequence});
   const Span wanted{*revoke.range, revoke.keep};

@@ -19,6 +19,7 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <set>
 #include <utility>
 #include <variant>
@@ -73,6 +74,8 @@ class RangeCore {
   void refused(const lock::Refused& refused, RangeEffects& out);
   void revoke(const lock::Revoke& revoke, RangeEffects& out);
 
+  // When the request was last sent by the timer, or nothing if it is over.
+  std::optional<TimePoint> sent_at(const lock::Refused& request) const;
   // Repeats all requests that still wait, for example after a reconnect.
   void ask_again(RangeEffects& out) const;
   // Repeats the requests that are overdue, and runs the subclass's timers. Due at next_tick().

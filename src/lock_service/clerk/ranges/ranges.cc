@@ -175,6 +175,19 @@ void Ranges::refused(const lock::Refused& refused) {
   process(core_of(refused.name));
 }
 
+void Ranges::exceeded(const lock::Exceeded& item) {
+  const RangeUse use{item.request.name, item.request.sequence};
+  programs_.end(now(), use, effects_);
+  finish(use, fail_because(Errc::no_lock, item.why));
+  process(programs_);
+}
+
+bool Ranges::shed(LockName name) {
+  const bool has_shed = programs_.shed(name, effects_);
+  process(programs_);
+  return has_shed;
+}
+
 void Ranges::revoked(const lock::Revoke& revoke) {
   if (linger_.holds_back(now(), revoke)) return rearm_();
   core_of(revoke.name).revoke(revoke, effects_);

@@ -123,6 +123,9 @@ class Ranges {
   void cancel(std::uint64_t request);
   void granted(const lock::Grant& grant);
   void refused(const lock::Refused& refused);
+  // These two are for programs, and work as in Locks.
+  void exceeded(const lock::Exceeded& item);
+  bool shed(lock::LockName name);
   void revoked(const lock::Revoke& revoke);
   void ask_again();  // See RangeCore::ask_again().
   void tick();

@@ -19,6 +19,11 @@ LeaseNumber Delegations::holder(std::uint64_t inode) const {
   return found == by_inode_.end() ? LeaseNumber::none : found->second.lease;
 }
 
+std::size_t Delegations::count_of(LeaseNumber lease) const {
+  const auto count = counts_.find(lease);
+  return count == counts_.end() ? 0 : count->second;
+}
+
 Delegations::History& Delegations::history_of(std::uint64_t inode) {
   if (histories_.size() >= histories_max) histories_.clear();
   return histories_[inode];
@@ -33,9 +38,8 @@ void Delegations::note_call(TimePoint now, LeaseNumber from, std::uint64_t inode
 
 bool Delegations::may_grant(TimePoint now, LeaseNumber to, std::uint64_t inode) const {
   const auto found = histories_.find(inode);
-  const auto count = counts_.find(to);
   if (found == histories_.end() || by_inode_.contains(inode)) return false;
-  if (count != counts_.end() && count->second >= of_lease_max) return false;
+  if (count_of(to) >= of_lease_max) return false;
   const History& history = found->second;
   if (history.last_caller != to) return false;
   return history.shared_at == TimePoint::min() ||

@@ -34,6 +34,8 @@ class Delegations {
   // LeaseNumber::none if the file is not delegated.
   LeaseNumber holder(std::uint64_t inode) const;
 
+  std::size_t count_of(LeaseNumber lease) const;
+
   // Every call is noted, because a file that mounts use in turns is not delegated.
   void note_call(TimePoint now, LeaseNumber from, std::uint64_t inode);
   // Whether the file may be delegated: it is not delegated now, `to` made the last call for it and

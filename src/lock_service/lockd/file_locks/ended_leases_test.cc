@@ -59,5 +59,21 @@ TEST_F(EndedLeasesTest, TooManyGrantsMakeItForgetTheLease) {
   EXPECT_FALSE(reclaims(bytes(0, 0, Mode::shared)));
 }
 
+TEST_F(EndedLeasesTest, AMachineThatEndsManyLeasesDisplacesOnlyItsOwn) {
+  for (std::uint64_t i = 1; i <= EndedLeases::locks_max / EndedLeases::per_lease - 1400; ++i) {
+    ended.add(start, lock::LeaseNumber{100 + i}, EndedLeases::Files{2}, MachineKey{1});
+  }
+  EXPECT_FALSE(ended.reclaim(lock::LeaseNumber{101}, {bytes(0, 0, Mode::shared, 2)}));
+  EXPECT_TRUE(reclaims(bytes(0, 0, Mode::exclusive)));
+}
+
+TEST_F(EndedLeasesTest, LargeLeasesOfTheSameMachineDoNotDisplaceASmallOne) {
+  EndedLeases::Files many;
+  while (many.size() < EndedLeases::locks_max / 4) many.insert(2 + many.size());
+  for (std::uint64_t i = 1; i <= 5; ++i) ended.add(start, lock::LeaseNumber{100 + i}, many);
+  EXPECT_FALSE(ended.reclaim(lock::LeaseNumber{101}, {bytes(0, 0, Mode::shared, 2)}));
+  EXPECT_TRUE(reclaims(bytes(0, 0, Mode::exclusive)));
+}
+
 }  // namespace
 }  // namespace plumeria::lockd::ended_leases_test

@@ -59,6 +59,11 @@ void FileLockTable::call(TimePoint now, LeaseNumber from, const lock::FileLockCa
   recall(now, call.lock.inode, out);
 }
 
+void FileLockTable::call(TimePoint, LeaseNumber from, const Refusal& refusal, Output& out) {
+  if (repeats_answer(from, refusal.call, refusal.done_below, out)) return;
+  finish(from, {refusal.call, FileLockResult::exceeded}, out);
+}
+
 void FileLockTable::decide(LeaseNumber from, const lock::FileLockCall& call, Output& out) {
   Answers answers;
   arbiter_.decide(from, call, answers);
@@ -181,7 +186,8 @@ void FileLockTable::dying(LeaseNumber lease) {
   clients_.erase(lease);
 }
 
-void FileLockTable::gone(TimePoint now, LeaseNumber lease, bool has_reported, Output& out) {
+void FileLockTable::gone(TimePoint now, LeaseNumber lease, bool has_reported, Output& out,
+                         MachineKey machine) {
   dying(lease);
   EndedLeases::Files files;
   for (const std::uint64_t inode : arbiter_.files_of(lease)) files.insert(inode);
@@ -189,7 +195,7 @@ void FileLockTable::gone(TimePoint now, LeaseNumber lease, bool has_reported, Ou
     files.insert(inode);
     former_.returned(lease, inode);
   }
-  ended_.add(now, lease, has_reported ? std::optional(std::move(files)) : std::nullopt);
+  ended_.add(now, lease, has_reported ? std::optional(std::move(files)) : std::nullopt, machine);
   Answers answers;
   arbiter_.drop_lease(lease, answers);
   former_.gone(lease, has_reported);
@@ -217,14 +223,17 @@ std::uint64_t FileLockTable::conflicts_with(LeaseNumber lease) const {
   return client == clients_.end() ? 0 : client->second.conflicts;
 }
 
-std::map<LeaseNumber, std::uint64_t> FileLockTable::entries_by_lease(
-    std::uint64_t per_waiting_call) const {
-  std::map<LeaseNumber, std::uint64_t> counts;
-  arbiter_.count_locks(counts);
-  for (const auto& [lease, client] : clients_) {
-    counts[lease] += client.answered.size() + per_waiting_call * client.waiting.size();
-  }
-  return counts;
+std::uint64_t FileLockTable::entries_of(LeaseNumber lease, std::uint64_t per_waiting_call) const {
+  const std::uint64_t held = arbiter_.count_of(lease) + delegations_.count_of(lease);
+  const auto client = clients_.find(lease);
+  if (client == clients_.end()) return held;
+  return held + client->second.answered.size() + per_waiting_call * client->second.waiting.size();
+}
+
+bool FileLockTable::is_repeated(LeaseNumber from, CallNumber call) const {
+  const auto client = clients_.find(from);
+  return client != clients_.end() &&
+         (client->second.answered.contains(call) || client->second.waiting.contains(call));
 }
 
 bool FileLockTable::keeps_waiting(LeaseNumber lease) const {

@@ -45,13 +45,19 @@ class FileLockTable {
   void call(TimePoint now, LeaseNumber from, const lock::FileLockCopy& copy, Output& out);
   void call(TimePoint now, LeaseNumber from, const lock::FileLockReclaim& reclaim, Output& out);
   void call(TimePoint now, LeaseNumber from, const lock::FileLockInquiry& inquiry, Output& out);
+  // Answers a call with FileLockResult::exceeded. Requires: it is not repeated, or is answered.
+  struct Refusal {
+    CallNumber call{}, done_below{};
+  };
+  void call(TimePoint now, LeaseNumber from, const Refusal& refusal, Output& out);
   // One lock of a rebuild's report.
   void reported(LeaseNumber from, const FileLock& lock) { arbiter_.change(from, lock); }
   // Drops the lease's waiting calls, but keeps its locks and delegations.
   void dying(LeaseNumber lease);
   // Drops the lease's locks and delegations, which its client may reclaim. `has_reported` says that
   // this table knows them.
-  void gone(TimePoint now, LeaseNumber lease, bool has_reported, Output& out);
+  void gone(TimePoint now, LeaseNumber lease, bool has_reported, Output& out,
+            MachineKey machine = {});
 
   // These work as in Delegations. delegate() returns the lease to which the file is delegated, or
   // LeaseNumber::none.
@@ -78,9 +84,14 @@ class FileLockTable {
   // A counter that grows with each call of another lease that finds a lock of this one in its way.
   std::uint64_t conflicts_with(LeaseNumber lease) const;
 
-  // Returns how many entries each lease has in this table, for lockd/rights/peer_bounds.h. Each
-  // lock and each remembered answer counts as one, and each waiting call as `per_waiting_call`.
-  std::map<LeaseNumber, std::uint64_t> entries_by_lease(std::uint64_t per_waiting_call) const;
+  // These three are for lockd/rights/peer_bounds.h. Each lock, delegation and remembered answer of
+  // the lease counts as one entry, and each waiting call as `per_waiting_call`.
+  std::uint64_t entries_of(LeaseNumber lease, std::uint64_t per_waiting_call) const;
+  bool is_repeated(LeaseNumber from, CallNumber call) const;
+  // Whether the lock's owner has its first byte, or a later one of its range.
+  bool overlaps_own(LeaseNumber from, const FileLock& lock) const {
+    return arbiter_.own(from, lock) != nullptr;
+  }
 
   std::uint64_t locks() const { return arbiter_.locks().size(); }
   std::uint64_t waiting() const { return arbiter_.waiting().size() + deferred_.size(); }

@@ -30,19 +30,23 @@ constexpr std::size_t joining_max = 256;
 constexpr Duration probe_interval = 10s;
 
 // Errc::no_space if `who` cannot have another lease, and Errc::version if it is too old for one.
-Status check_may_join(const View& view, const Identity& who, ReleaseNumber release) {
+Status check_may_join(const View& view, const Groups& groups, const Identity& who,
+                      ReleaseNumber release) {
   if (release < view.release) return fail_because(Errc::version, too_old_text);
   if (view.leases.size() >= lock::leases_max) {
     return fail_because(Errc::no_space,
                         absl::StrCat("the store has ", lock::leases_max,
                                      " leases already; end some mounts or programs"));
   }
-  const std::size_t quota = who.quota_of(lock::leases_max);
-  if (view.leases.size() < quota) return {};
-  const auto owned = std::ranges::count(view.leases, who.principal, &LeaseRecord::owner);
-  if (static_cast<std::size_t>(owned) < quota) return {};
-  return fail_because(Errc::no_space,
-                      absl::StrCat(who.description, " has ", owned, " leases already"));
+  const std::size_t used = view.leases.size();
+  if (who.may_take_place(used, used, lock::leases_max)) return {};
+  const auto owned = std::ranges::count_if(view.leases, [&](const LeaseRecord& record) {
+    const MachineKey machine = groups.machine_of(record.lease);
+    return record.owner == who.principal && (machine == who.machine || machine == MachineKey::none);
+  });
+  if (who.may_take_place(static_cast<std::size_t>(owned), used, lock::leases_max)) return {};
+  return fail_because(Errc::no_space, absl::StrCat(who.description, " has too many leases (", owned,
+                                                   " of the store's ", used, ")"));
 }
 
 }  // namespace
@@ -124,7 +128,7 @@ Task<void> Leases::shorten_recorded_duration(Duration wait) {
 
 void Leases::join(PeerId from, const lock::Join& join) {
   const Identity& who = transport_.identity(from);
-  if (!who.may(Right::write) && joining_.size() >= joining_max) return;
+  if (joining_.size() >= (who.may(Right::write) ? lock::leases_max : joining_max)) return;
   // A program that only takes locks need not understand the store.
   const bool may_be_mount = join.has_log || who.role == PeerRole::read_only;
   const ReleaseNumber shown = transport_.release(from).value_or(ReleaseNumber::older);
@@ -174,8 +178,8 @@ Task<Status> Leases::record_and_admit(lock::Join join, Identity who, ReleaseNumb
   const bool in_process =
       options_.in_process || (term_.is_elected() && planted(Fault::neighbour_expired_at_once));
   // An elected term writes the view even if the lease is already there, which confirms the join.
-  Term::Change record_live = [join, who, release, in_process](View& next) {
-    if (!check_may_join(next, who, release)) return;
+  Term::Change record_live = [this, join, who, release, in_process](View& next) {
+    if (!check_may_join(next, groups_, who, release)) return;
     if (next.find_instance(join.instance) != nullptr) return;
     LeaseRecord record;
     record.in_process = in_process;
@@ -190,8 +194,10 @@ Task<Status> Leases::record_and_admit(lock::Join join, Identity who, ReleaseNumb
   Status recorded = co_await recording;
   if (!recorded) co_return recorded;
   const LeaseRecord* record = term_.view().find_instance(join.instance);
-  const Status may_join = record != nullptr ? Status() : check_may_join(term_.view(), who, release);
+  const Status may_join =
+      record != nullptr ? Status() : check_may_join(term_.view(), groups_, who, release);
   if (!may_join && may_join.error().code == Errc::no_space) {
+    refusals_.line(world_.clock.now(), Severity::warning, may_join.error().message());
     const bool is_full = term_.view().leases.size() >= lock::leases_max;
     end_silent("it has not renewed its lease in time, and another client needs its place",
                is_full ? std::nullopt : std::optional(who.principal));

@@ -28,6 +28,7 @@
 #include "lock_service/lockd/members/members.h"
 #include "lock_service/lockd/server.h"
 #include "runtime/base/coro/task.h"
+#include "runtime/base/log/limited_log.h"
 #include "runtime/base/result.h"
 #include "runtime/base/world.h"
 #include "schema/lock/messages.h"
@@ -145,7 +146,8 @@ class Leases {
   Beat beat_;  // used only in an elected term
   TimePoint mounts_spared_until_ = TimePoint::min();
   absl::btree_set<LeaseNumber> stuck_;  // dying, and the last attempt to go on with that has failed
-  absl::btree_set<std::uint64_t> joining_;             // instances
+  absl::btree_set<std::uint64_t> joining_;  // instances
+  LimitedLog refusals_;
   absl::btree_set<LeaseNumber> unadmitted_;            // in table_, but perhaps unknown to the disk
   absl::btree_map<LeaseNumber, std::string> endings_;  // why a lease is over; empty: it left
   std::deque<LeaseNumber> ended_;  // the same leases, in the order of their ends

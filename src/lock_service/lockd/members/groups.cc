@@ -118,7 +118,8 @@ void Groups::gone(LeaseNumber lease) {
   silent_leases_.erase(lease);
   reports_.gone(lease);
   locks_.gone(world_.clock.now(), lease, decisions);
-  file_locks_.gone(world_.clock.now(), lease, has_reported, answers);
+  file_locks_.gone(world_.clock.now(), lease, has_reported, answers,
+                   link ? link.mapped().machine : MachineKey::none);
   carry_out(decisions);
   carry_out(answers);
   finish_rebuild();
@@ -307,7 +308,18 @@ void Groups::send_grant(const Decision& grant) {
 
 // ---- Peers ----
 
-void Groups::reached_at(LeaseNumber lease, PeerId peer) { links_[lease].peer = peer; }
+void Groups::reached_at(LeaseNumber lease, PeerId peer) {
+  ClerkLink& link = links_[lease];
+  if (std::exchange(link.peer, peer) == peer) return;
+  const MachineKey machine = transport_.identity(peer).machine;
+  if (machine != MachineKey::none)
+    link.machine = machine;  // The peer may have gone since its join.
+}
+
+MachineKey Groups::machine_of(LeaseNumber lease) const {
+  const auto link = links_.find(lease);
+  return link == links_.end() ? MachineKey::none : link->second.machine;
+}
 
 PeerId Groups::peer_of(LeaseNumber lease) const {
   const auto link = links_.find(lease);
@@ -363,14 +375,31 @@ bool Groups::is_within_bounds(LeaseNumber from, const lock::Item& item) {
   const auto its_leases = [&] {
     std::vector<LeaseNumber> leases;
     for (const auto& [lease, link] : links_) {
-      if (link.owner == sender.principal) leases.push_back(lease);
+      if (link.machine == sender.machine) leases.push_back(lease);
     }
     return leases;
   };
-  const TimePoint now = world_.clock.now();
-  if (bounds_.admit(now, sender, item, its_leases)) return true;
-  refusals_.line(now, Severity::warning,
-                 absl::StrCat(sender.description, " has too many locks, and has to wait for more"));
+  using enum PeerBounds::Verdict::Kind;
+  const auto [kind, why] = bounds_.admit(sender, from, item, its_leases);
+  if (kind == admitted) return true;
+  excesses_.line(world_.clock.now(), Severity::warning, "lock server: " + why);
+  // For programs of 1.3, which know no refusal. They repeat the item until there is room.
+  const bool is_told = kind == refused && transport_.release(peer_of(from)) != ReleaseNumber::v1_3;
+  const auto* const request = std::get_if<lock::Request>(&item);
+  if (kind == denied) {
+    send(from, lock::Denied{why});
+    evict_(from, why);
+  } else if (request && request->name.lock_class == lock::LockClass::inode &&
+             (request->is_try || request->range)) {
+    // A mount can do without these.
+    send(from, lock::Refused{request->name, request->sequence, request->range});
+  } else if (request && is_told) {
+    send(from, lock::Exceeded{{request->name, request->sequence, request->range}, why});
+  } else if (const auto* call = std::get_if<lock::FileLockCall>(&item); call && is_told) {
+    call_file_locks(from, FileLockTable::Refusal{call->call, call->done_below});
+  } else if (const auto* ask = std::get_if<lock::DelegationRequest>(&item); ask && is_told) {
+    call_file_locks(from, FileLockTable::Refusal{ask->call, ask->done_below});
+  }
   return false;
 }
 

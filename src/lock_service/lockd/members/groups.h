@@ -92,6 +92,8 @@ class Groups {
   void reached_at(LeaseNumber lease, net::PeerId peer);
   // Returns PeerId::none if no peer is recorded.
   net::PeerId peer_of(LeaseNumber lease) const;
+  // The machine from which the lease was last used here, or MachineKey::none.
+  MachineKey machine_of(LeaseNumber lease) const;
   // Handles an item whose sender knew `epoch`. Returns false if the item is not about locks.
   // Requires: the lease is live.
   bool receive(LeaseNumber from, Epoch epoch, const lock::Item& item);
@@ -126,6 +128,7 @@ class Groups {
     net::PeerId peer{};
     lock::Outbox outbox;
     Principal owner{};
+    MachineKey machine{};  // of the last peer
     bool wants_images = false;
     bool leaves = false;  // It has sent lock::Leave.
   };
@@ -174,7 +177,7 @@ class Groups {
   LeaseSet silent_leases_, awaiting_recovery_;
   std::vector<LeaseNumber> to_flush_;  // whose outbox has something
   lock::ProgramNames names_;
-  LimitedLog refusals_;
+  LimitedLog refusals_, excesses_;
   bool flush_posted_ = false, silent_ = false;
   std::uint64_t grants_ = 0, revokes_ = 0;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);

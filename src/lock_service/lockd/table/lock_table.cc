@@ -100,6 +100,11 @@ void LockTable::forget_hold(LockName name, LeaseNumber lease, bool has_another) 
   if (--holds.count == 0) held_.erase(lease);
 }
 
+// Some of the lease's ranges or waiting requests, `before` in number, have become `after`.
+void LockTable::recount(LeaseNumber lease, std::size_t before, std::size_t after) {
+  if ((ranges_and_waiters_[lease] += after - before) == 0) ranges_and_waiters_.erase(lease);
+}
+
 bool LockTable::is_held_by(const Entry& entry, LeaseNumber lease) {
   const auto is_its = [lease](const RangeHolder& holder) { return holder.lease == lease; };
   return std::ranges::binary_search(entry.holders, lease, {}, &Holder::lease) ||
@@ -109,6 +114,7 @@ bool LockTable::is_held_by(const Entry& entry, LeaseNumber lease) {
 void LockTable::remove_waiter(Entry& entry, const Waiter& waiter) {
   auto& queue = entry.contention->queue;
   const Range bytes = waiter.bytes();
+  recount(waiter.lease, 1, 0);
   auto later = queue.erase(queue.begin() + (&waiter - queue.data()));
   for (; later != queue.end(); ++later) later->ahead -= later->bytes().overlaps(bytes);
   --waiting_;
@@ -155,6 +161,7 @@ void LockTable::request(TimePoint now, LeaseNumber from, const lock::Request& re
   } else {
     contention_of(request.name, entry).queue.push_back(waiter);
     ++waiting_;
+    recount(from, 0, 1);
   }
   const bool has_freed = entry.holders.size() < holders_before;
   serve_queue(now, request.name, has_freed ? lock::all_bytes : nothing_freed, out);
@@ -261,9 +268,10 @@ std::optional<Range> LockTable::lower_hold(Entry& entry, LeaseNumber from,
     if (holder == nullptr) return nothing_freed;
     const lock::RangeModes part = holder->held.within(*release.range);
     if (part.empty()) return nothing_freed;
-    if (entry.ranges.release(*holder, *release.range, release.keep)) {
-      forget_hold(release.name, from, is_held_by(entry, from));
-    }
+    const std::size_t spans = holder->held.spans().size();
+    const bool has_ended = entry.ranges.release(*holder, *release.range, release.keep);
+    recount(from, spans, has_ended ? 0 : holder->held.spans().size());
+    if (has_ended) forget_hold(release.name, from, is_held_by(entry, from));
     return Range{part.spans().front().range.first, part.spans().back().range.last};
   }
   Holder* holder = find_holder(entry, from);
@@ -321,9 +329,11 @@ void LockTable::reported(LeaseNumber from, const lock::Hold& hold) {
   if (knows_holders(hold.name)) return;  // The hold was granted here, and may have ended since.
   Entry& entry = entry_of(hold.name);
   if (hold.range) {
-    if (entry.ranges.find(from, hold.sequence) == nullptr) note_hold(hold.name, from);
-    entry.ranges.add(from, hold.sequence, *hold.range, hold.mode);
-    return;
+    const RangeHolder* const known = entry.ranges.find(from, hold.sequence);
+    const std::size_t spans = known == nullptr ? 0 : known->held.spans().size();
+    if (known == nullptr) note_hold(hold.name, from);
+    const RangeHolder& holder = entry.ranges.add(from, hold.sequence, *hold.range, hold.mode);
+    return recount(from, spans, holder.held.spans().size());
   }
   const Waiter* waiter = find_waiter(entry, from);
   if (waiter != nullptr && waiter->sequence >= hold.sequence) {  // released since
@@ -385,11 +395,15 @@ void LockTable::forget(const lock::GroupSet& groups) {
     names.push_back(name);
     constexpr bool has_another = false;  // All holds of the lock end.
     for (const Holder& holder : entry.holders) forget_hold(name, holder.lease, has_another);
-    for (const RangeHolder& holder : entry.ranges) forget_hold(name, holder.lease, has_another);
+    for (const RangeHolder& holder : entry.ranges) {
+      forget_hold(name, holder.lease, has_another);
+      recount(holder.lease, holder.held.spans().size(), 0);
+    }
     if (!entry.contention) return;
     timers_.erase({entry.contention->again_at, name});
     contended_.erase(name);
     waiting_ -= entry.contention->queue.size();
+    for (const Waiter& waiter : entry.contention->queue) recount(waiter.lease, 1, 0);
   });
   for (LockName name : names) erase(name);
 }
@@ -443,6 +457,7 @@ void LockTable::gone(TimePoint now, LeaseNumber lease, Decisions& out) {
     serve_queue(now, name, lock::all_bytes, out);
   }
   held_.erase(lease);
+  ranges_and_waiters_.erase(lease);
   dying_.erase(lease);
   read_only_.erase(lease);
   reserved_.gone(lease);
@@ -519,6 +534,7 @@ void LockTable::grant(TimePoint now, Entry& entry, LockName name, const Waiter& 
     holder.fence = decision.fence;
     holder.since = now;
     note_hold(name, to.lease);
+    recount(to.lease, 0, 1);
   } else {
     add_holder(name, entry, {to.lease, to.sequence, to.mode, Mode::exclusive, decision.fence, now});
     decision.cargo = deltas_.grant(name, to.lease);
@@ -753,6 +769,26 @@ std::uint64_t LockTable::held_by(LeaseNumber lease) const {
   return at == held_.end() ? 0 : at->second.count;
 }
 
+std::uint64_t LockTable::ranges_and_waiters_of(LeaseNumber lease) const {
+  const auto at = ranges_and_waiters_.find(lease);
+  return at == ranges_and_waiters_.end() ? 0 : at->second;
+}
+
+bool LockTable::is_repeated(LeaseNumber from, const lock::Request& request) const {
+  const auto has_it = [&](const auto& parties) {
+    return std::ranges::any_of(parties, [&](const auto& one) {
+      return one.lease == from && one.sequence == request.sequence;
+    });
+  };
+  return has(request.name) && entries_.look_at(request.name, [&](const Entry& entry) {
+    if (request.range ? has_it(entry.ranges) : has_it(entry.holders)) return true;
+    return entry.contention && std::ranges::any_of(entry.contention->queue, [&](const Waiter& one) {
+             return one.lease == from && one.sequence == request.sequence &&
+                    one.range == request.range;
+           });
+  });
+}
+
 std::map<LeaseNumber, std::uint64_t> LockTable::waiting_by_lease() const {
   std::map<LeaseNumber, std::uint64_t> counts;
   for (const LockName name : contended_) {
@@ -873,6 +909,7 @@ void LockTable::check_entry(LockName name, const Entry& entry) const {
 void LockTable::check_invariants() const {
   std::uint64_t waiting = 0, timed = 0, listed = 0, contended = 0;
   absl::flat_hash_map<LeaseNumber, Holds> held;
+  absl::flat_hash_map<LeaseNumber, std::uint64_t> counted;
   const auto note = [&held](LockName name, LeaseNumber lease) {
     ++held[lease].count;
     held[lease].names.insert(name);
@@ -884,8 +921,12 @@ void LockTable::check_invariants() const {
       ++listed;
     }
     for (const Holder& holder : entry.holders) note(name, holder.lease);
-    for (const RangeHolder& holder : entry.ranges) note(name, holder.lease);
+    for (const RangeHolder& holder : entry.ranges) {
+      note(name, holder.lease);
+      counted[holder.lease] += holder.held.spans().size();
+    }
     if (!entry.contention) return;
+    for (const Waiter& waiter : entry.contention->queue) ++counted[waiter.lease];
     CHECK(contended_.contains(name));
     ++contended;
     waiting += entry.contention->queue.size();
@@ -894,6 +935,7 @@ void LockTable::check_invariants() const {
   CHECK(waiting == waiting_);
   CHECK(contended == contended_.size());
   CHECK(held == held_);
+  CHECK(counted == ranges_and_waiters_);
   CHECK(listed == of_programs_.size());
   CHECK(timed == timers_.size());
 }

@@ -170,6 +170,10 @@ class LockTable {
   std::uint64_t locks() const { return entries_.size(); }
   std::uint64_t waiting() const { return waiting_; }
   std::uint64_t held_by(LeaseNumber lease) const;
+  // How many separate ranges the lease holds, plus how many of its requests wait.
+  std::uint64_t ranges_and_waiters_of(LeaseNumber lease) const;
+  // Whether the request repeats one that is granted or waits, and so takes no more memory.
+  bool is_repeated(LeaseNumber from, const lock::Request& request) const;
   // Returns how many requests of each lease are waiting. It is slow, because it walks all queues.
   std::map<LeaseNumber, std::uint64_t> waiting_by_lease() const;
   // Returns the number of held byte ranges of a lock, plus the number of requests that wait for it.
@@ -257,6 +261,7 @@ class LockTable {
   void remove_holder(LockName name, Entry& entry, LeaseNumber lease);
   void note_hold(LockName name, LeaseNumber lease);
   void forget_hold(LockName name, LeaseNumber lease, bool has_another);
+  void recount(LeaseNumber lease, std::size_t before, std::size_t after);
   static bool is_held_by(const Entry& entry, LeaseNumber lease);
   static Waiter* find_range_waiter(Entry& entry, LeaseNumber lease, Sequence sequence);
   void remove_waiter(Entry& entry, const Waiter& waiter);
@@ -318,6 +323,7 @@ class LockTable {
   absl::btree_set<std::pair<TimePoint, LockName>> timers_;
   absl::btree_set<LeaseNumber> dying_, read_only_;
   absl::flat_hash_map<LeaseNumber, Holds> held_;  // of the leases that hold anything
+  absl::flat_hash_map<LeaseNumber, std::uint64_t> ranges_and_waiters_;  // none is 0
   std::uint64_t waiting_ = 0;
   std::uint64_t last_round_ = 0, last_fence_ = 0;
   lock::GroupSet granting_;

@@ -330,6 +330,10 @@ bool KernelCache::has_old_file(fs::Dentry dentry, fs::InodeNumber inode) const {
   return is_serving() && parts_->kernel.old_files.is_cached(parts_->kernel.now(), dentry, inode);
 }
 
+void KernelCache::prune_unused(fs::InodeNumber inode) {
+  if (is_serving() && !parts_->kernel.connection.is_frozen()) parts_->pruner.prune_unused(inode);
+}
+
 void KernelCache::prune(fs::InodeNumber inode) {
   if (is_serving() && !parts_->kernel.connection.is_frozen()) parts_->pruner.prune(inode);
 }

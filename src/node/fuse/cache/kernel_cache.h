@@ -126,6 +126,7 @@ class KernelCache final : public mount::KernelCache {
   fs::InodeNumber directory_of(fs::InodeNumber inode) const override;
   bool has_old_file(fs::Dentry dentry, fs::InodeNumber inode) const override;
   void prune(fs::InodeNumber inode) override;
+  void prune_unused(fs::InodeNumber inode) override;
   Task<void> follow_directory(fs::InodeNumber directory) override;
   void follow_file(const lock::FileChange& change, Callback done) override;
   void access_time_changed(fs::InodeNumber inode) override;

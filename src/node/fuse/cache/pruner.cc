@@ -13,7 +13,10 @@ constexpr std::size_t names_pruned_together = 64;
 void Pruner::prune(fs::InodeNumber inode) {
   queued_.insert(inode);
   if (!std::exchange(is_pruning_, true)) kernel_.tasks.spawn(prune_queued());
-  if (!kernel_.inodes.contains(inode) || unwanted_.insert(inode).second) return;
+  if (kernel_.inodes.contains(inode) && !unwanted_.insert(inode).second) prune_unused(inode);
+}
+
+void Pruner::prune_unused(fs::InodeNumber inode) {
   overdue_.push_back(raw(inode));
   if (!std::exchange(is_pruning_overdue_, true)) kernel_.tasks.spawn(prune_overdue());
 }

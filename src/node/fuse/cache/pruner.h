@@ -27,6 +27,8 @@ class Pruner {
   // Queues an inode that has no link left. If it is called again while the kernel still has the
   // inode, it also sends FUSE_NOTIFY_PRUNE, which needs no lock of a directory.
   void prune(fs::InodeNumber inode);
+  // Sends only FUSE_NOTIFY_PRUNE, which does no harm to an inode that has links.
+  void prune_unused(fs::InodeNumber inode);
   void forget(fs::InodeNumber inode) { unwanted_.erase(inode); }
   // For a creation that lacks room in its quota. Its caller has the directory locked, which keeps
   // the kernel from dropping the dentries of removed files there. This starts a thread that drops

@@ -51,12 +51,9 @@ class ServerShell final : public ServerHost {
 
  private:
   os::AsioTransport::Options transport_options() {
-    os::AsioTransport::Options options{.identity = store_.disk().identity(),
-                                       .tls = identity_.tls(),
-                                       .listens_in_the_clear = settings_.is_insecure};
-    // Connections must not take the descriptors that the store's files need.
-    options.connections_max = std::min(options.connections_max, os::open_files_max() / 2);
-    return options;
+    return {.identity = store_.disk().identity(),
+            .tls = identity_.tls(),
+            .listens_in_the_clear = settings_.is_insecure};
   }
 
   serve::ServerOptions server_options() {

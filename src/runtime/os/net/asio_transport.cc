@@ -27,6 +27,7 @@
 #include "runtime/os/net/connection.h"
 #include "runtime/os/net/local_sockets.h"
 #include "runtime/os/net/pending_connections.h"
+#include "runtime/os/process/this_process.h"
 
 namespace plumeria::os {
 
@@ -140,12 +141,14 @@ struct AsioTransport::State final : public ConnectionOwner,
   }
 
   Status accepts(Connection& connection) override;
+  Status find_place_for(const Identity& who);
   Result<Identity> authenticate(Peer& peer, Connection& connection);
   Result<Identity> look_at_client(const Peer& client, Socket& socket);
   Status check_server(Peer& server, Socket& socket) const;
   void established(Connection& connection) override;
   void message(Connection& connection, Channel channel, ByteView head, Bytes payload) override;
   void ended(Connection& connection, const Error& reason) override;
+  Connection& largest_of(MachineKey machine) override;
 
   Result<std::string> listen(std::string_view address);
   Result<std::vector<Endpoint>> endpoints_to_listen(const Place& place);
@@ -170,7 +173,7 @@ struct AsioTransport::State final : public ConnectionOwner,
 
   RealExecutor& executor;
   Random& random;
-  const Options options;
+  Options options;
   asio::io_context& io;
   asio::ip::tcp::resolver resolver;
   HandshakeFields own_fields;
@@ -180,7 +183,8 @@ struct AsioTransport::State final : public ConnectionOwner,
   std::uint64_t last_peer = 0;
   std::size_t accepted_count = 0;
   PendingConnections pending;
-  std::map<Principal, std::size_t> established_by;  // how many accepted connections each has
+  std::map<MachineKey, std::size_t> established_by;  // how many accepted connections each has
+  MemoryCharge::Totals memory;
   const std::shared_ptr<RevokedCertificates> revoked = std::make_shared<RevokedCertificates>();
   // Two logs, so that a flood of strangers does not hide what happens to clients.
   LimitedLog strangers_log, clients_log;
@@ -268,6 +272,8 @@ Result<std::string> AsioTransport::State::listen(std::string_view address) {
     if (!options.tls && !options.listens_in_the_clear && place.unix_path.empty()) {
       TRY_STATUS(check_tells_users(acceptor, address));
     }
+    // Connections must not take the descriptors that the store needs, nor keep accept() failing.
+    options.connections_max = std::min(options.connections_max, open_files_max() / 2);
     if (listeners.empty()) look_for_timeout();
     listener->unix_inode = inode_at(place.unix_path);
     listener->address = place.unix_path.empty() ? describe_endpoint(acceptor.local_endpoint())
@@ -487,17 +493,46 @@ Status AsioTransport::State::accepts(Connection& connection) {
   Peer& peer = peers.at(connection.peer());
   TRY(peer.who, authenticate(peer, connection));
   peer.who.version = connection.theirs().version;
-  if (peer.address.empty() && !peer.who.may(Right::write)) {
-    connection.limit_messages(net::message_without_data_max);
-    const auto open = established_by.find(peer.who.principal);
-    if (open != established_by.end() &&
-        open->second >= peer.who.quota_of(options.connections_max)) {
-      return fail(Errc::unavailable, absl::StrCat("it has ", open->second, " connections already"));
-    }
+  if (peer.address.empty()) {
+    TRY_STATUS(find_place_for(peer.who));
+    connection.charge_to(memory, peer.who.machine);
+    if (!peer.who.may(Right::write)) connection.limit_messages(net::message_without_data_max);
   }
   if (peer.identity == 0) peer.identity = connection.theirs().identity;
   if (peer.identity == connection.theirs().identity) return {};
   return fail(Errc::corrupt, "serves another store than before");
+}
+
+// At its bound a machine trades its idlest connection for the new one, so that a program which
+// leaks connections keeps no mount out. A client that still needs the old one connects again.
+Status AsioTransport::State::find_place_for(const Identity& who) {
+  const auto open = established_by.find(who.machine);
+  const std::size_t owned = open == established_by.end() ? 0 : open->second;
+  if (who.may_take_place(owned, accepted_count - pending.size(), options.connections_max)) {
+    return {};
+  }
+  const Connection* idlest = nullptr;
+  for (const auto& [id, peer] : peers) {
+    if (!peer.address.empty() || peer.who.machine != who.machine) continue;
+    if (!peer.connection->is_established()) continue;
+    if (idlest == nullptr || peer.connection->last_heard() < idlest->last_heard()) {
+      idlest = peer.connection.get();
+    }
+  }
+  const std::string why = absl::StrCat(who.name, " has too many connections (", owned, ")");
+  if (idlest == nullptr || executor.now() - idlest->last_heard() < options.idle_to_give_way) {
+    return fail(Errc::unavailable, why);
+  }
+  disconnect(idlest->peer(), "it was idle, and " + why);
+  return {};
+}
+
+Connection& AsioTransport::State::largest_of(MachineKey machine) {
+  const auto charged = [machine](const auto& entry) {
+    const Peer& peer = entry.second;
+    return peer.connection && peer.who.machine == machine ? peer.connection->charged() : 0;
+  };
+  return *std::ranges::max_element(peers, {}, charged)->second.connection;
 }
 
 Result<Identity> AsioTransport::State::authenticate(Peer& peer, Connection& connection) {
@@ -577,8 +612,8 @@ void AsioTransport::State::established(Connection& connection) {
   peer.is_foreign = peer.has_refused_as_revoked = false;
   peer.retry = options.retry_min;
   pending.remove(connection.peer());
-  if (peer.address.empty()) ++established_by[peer.who.principal];
   has_met_server |= !peer.address.empty();
+  if (peer.address.empty()) ++established_by[peer.who.machine];
   log_debug(absl::StrCat("connected: ", peer.description));
   report(connection.peer(), true);
 }
@@ -630,8 +665,8 @@ void AsioTransport::State::ended(Connection& connection, const Error& reason) {
   if (first_time) log_end(peer, connection, reason);
   peer.connection = nullptr;
   if (peer.address.empty()) {
-    if (connection.is_established() && --established_by.at(peer.who.principal) == 0) {
-      established_by.erase(peer.who.principal);
+    if (connection.is_established() && --established_by.at(peer.who.machine) == 0) {
+      established_by.erase(peer.who.machine);
     }
     pending.remove(id);
     peers.erase(id);

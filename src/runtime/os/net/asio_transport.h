@@ -38,9 +38,12 @@ class AsioTransport final : public net::Transport {
     // it meets at an address, and treats a server of another store there as if it were down.
     std::uint64_t identity = 0;
     std::uint32_t protocol_version = net::protocol_version;  // another one only in tests
-    std::size_t connections_max = 16'384;                    // accepted ones; more are refused
+    // The most accepted connections. Half the limit on open files applies if that is less.
+    std::size_t connections_max = 16'384;
     std::size_t pending_max = 4096;  // of these, those whose handshake is not complete
     Duration handshake_timeout = 5s;
+    // A connection that is silent for so long gives way to a new one of a machine at its bound.
+    Duration idle_to_give_way = 5s;
     // Timeouts after which an accepted connection is closed: for silence after the handshake, for a
     // pause in the middle of a message, and for a whole message.
     Duration silence_max = 60s, pause_max = 30s, message_time_max = 300s;

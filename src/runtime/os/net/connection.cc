@@ -105,6 +105,7 @@ void Connection::close() {
   if (owner_ == nullptr) return;
   owner_ = nullptr;
   executor_.cancel(handshake_timer_);
+  charge_.reset();
   outgoing_.clear();
   queued_ = 0;
   asio::error_code ignored;
@@ -129,7 +130,27 @@ MutableByteView Connection::free_part() {
   return expects_head ? part.first(std::min(part.size(), buffer_size_first)) : part;
 }
 
+// Makes room for `more` bytes by ending the machine's largest connections. Returns false if this is
+// one of them. They end in a later event, because a sender does not expect that within its call.
+bool Connection::charge(std::size_t more) {
+  constexpr std::size_t uncounted = 4 * buffer_size_min;  // So lock messages always get through.
+  if (!charge_) return !is_over_bound_;
+  const std::size_t used = buffer_.size() + (split_ ? split_->payload.size() : 0) + queued_ + more;
+  const std::size_t bytes = used - std::min(used, uncounted);
+  while (charge_ && !charge_->allows(bytes)) {
+    Connection& largest = owner_->largest_of(charge_->machine());
+    largest.charge_.reset();
+    largest.is_over_bound_ = true;
+    executor_.post([ending = largest.shared_from_this()] {
+      ending->end(Error{Errc::no_space, "its machine has too many unfinished or unread messages"});
+    });
+  }
+  if (charge_) charge_->set(bytes);
+  return !is_over_bound_;
+}
+
 void Connection::read_more() {
+  if (!charge()) return;
   reading_waits_ = backlog_ > backlog_max;
   if (reading_waits_) return;
   if (has_filled_encrypted_ && established_) {
@@ -344,7 +365,7 @@ void Connection::reserve_buffer(std::size_t wanted) {
 }
 
 void Connection::send(Channel channel, Bytes head, SharedBytes payload) {
-  if (owner_ == nullptr || !established_) return;
+  if (owner_ == nullptr || !established_ || !charge(head.size() + payload.size())) return;
   Outgoing outgoing{encode_frame(channel, head, payload.size()), frame_header_size, std::move(head),
                     std::move(payload)};
   outgoing.holds_reading_up = !is_client_ && channel != Channel::disk;
@@ -471,7 +492,7 @@ void Connection::consume(std::size_t written) {
     if (outgoing_.front().holds_reading_up) backlog_ -= outgoing_.front().size();
     outgoing_.pop_front();
   }
-  if (reading_waits_ && backlog_ <= backlog_max) resume_reading();
+  if (charge() && reading_waits_ && backlog_ <= backlog_max) resume_reading();
 }
 
 }  // namespace plumeria::os

@@ -12,6 +12,7 @@
 #include <string>
 #include <vector>
 
+#include "runtime/base/memory_charge.h"
 #include "runtime/net/transport.h"
 #include "runtime/os/loop/real_world.h"
 #include "runtime/os/net/asio_transport.h"
@@ -37,6 +38,8 @@ class ConnectionOwner {
   // Called when the connection has *ended*: it has closed itself because of an error, a timeout or
   // the peer. Connection::close() does not cause this call.
   virtual void ended(Connection& connection, const Error& reason) = 0;
+  // The machine's connection whose charged() is greatest. Requires: one is not zero.
+  virtual Connection& largest_of(MachineKey machine) = 0;
 
  protected:
   ~ConnectionOwner() = default;
@@ -59,6 +62,11 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   void start(Duration handshake_timeout);
   // The connection ends when the peer announces a longer message.
   void limit_messages(std::size_t bytes) { message_size_max_ = bytes; }
+  // Counts large buffers and queues as the machine's memory, until the connection is closed. At
+  // the machine's bound its largest connection ends.
+  void charge_to(MemoryCharge::Totals& totals, MachineKey machine) {
+    charge_.emplace(totals, machine);
+  }
   // Queues a message, and never waits. Drops it silently if the connection is not established yet,
   // or is closed.
   void send(net::Channel channel, Bytes head, SharedBytes payload);
@@ -71,6 +79,8 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   Socket& socket() { return socket_; }
   std::size_t queued() const { return queued_; }  // bytes that wait to be written or encrypted
   const HandshakeFields& theirs() const { return theirs_; }  // all zero until it has arrived
+  std::uint64_t charged() const { return charge_ ? charge_->bytes() : 0; }
+  TimePoint last_heard() const { return last_came_; }
   bool has_tls() const { return tls_ != nullptr; }
   // The certificate that the peer has shown, if any. Requires: its handshake has arrived.
   std::optional<CertificateFacts> certificate() const;
@@ -107,6 +117,7 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   bool is_within_message() const { return begin_ < end_ || split_; }
   MutableByteView free_part();
   void end(Error reason, Ending ending = Ending::other);
+  bool charge(std::size_t more = 0);
   void read_more();
   void resume_reading();
   void came(std::size_t count);
@@ -161,6 +172,8 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   std::size_t backlog_ = 0;  // the part of queued_ that counts for back-pressure
   bool reading_waits_ = false;
   bool write_scheduled_ = false;
+  std::optional<MemoryCharge> charge_;
+  bool is_over_bound_ = false;  // The end is posted.
 };
 
 // Whether it is a Unix domain socket.
