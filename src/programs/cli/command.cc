@@ -118,7 +118,7 @@ void add_cleartext_options(Command command) {
                "without TLS, also trust this user's server on this machine, besides root's and "
                "your own")
       .check([](const std::string& user) { return what_is_wrong(access::trust_server_of(user)); });
-  if (command.has_option("--insecure")) return;  // That of lockd is for listening too.
+  if (command.has_option("--insecure")) return;  // That of a daemon is for listening too.
   command.flag(
       "--insecure", [] { access::allow_insecure(os::all_servers); },
       "use a server on the network without TLS: anybody there can pass for it");

@@ -85,6 +85,7 @@ class DashboardCommand(harness.Case):
         fails(5, "127.0.0.1:1", "127.0.0.1:1", "--timeout", "1s")
         server = self.world.serve(store)
         fails(2, "ADDR:PORT", store, "--listen", "8080")
+        fails(1, "--insecure", store, "--listen", "0.0.0.0:0")
         fails(3, server.address, store, "--listen", server.address)
 
     @harness.not_on_a_pool("Ceph decides who may do what")

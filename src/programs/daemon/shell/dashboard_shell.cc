@@ -101,10 +101,15 @@ Result<int> become_dashboard(access::Store& store, const std::string& listen,
     launch->die(started.error());
   }
   const std::string address = dashboard.server().address();
-  if (!dashboard.server().is_on_loopback()) {
-    launch->still_waits(
-        absl::StrCat("warning: the page at ", address,
-                     " is not encrypted, so the network can read its secret and names of files"));
+  if (!dashboard.server().is_on_loopback() && os::insecure_servers() != os::all_servers) {
+    launch->die(
+        fail_because(
+            Errc::not_permitted,
+            absl::StrCat(
+                "the page at ", address,
+                " would not be encrypted, so the network could read its secret and names of files; "
+                "listen on loopback behind SSH or a proxy with TLS, or give --insecure"))
+            .error());
   }
   launch->ready(announce(absl::StrCat("http://", address, "/", launch->secret(), "/")));
   for (;;) process.runtime().executor.run();

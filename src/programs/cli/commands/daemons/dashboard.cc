@@ -49,6 +49,9 @@ void add_dashboard(Command parent) {
               "address of the page; port 0 takes a free one")
       .check(an_http_address)
       .shows_default();
+  command.flag(
+      "--insecure", [] { access::allow_insecure(os::all_servers); },
+      "offer the page, and use a server, on the network without TLS");
   add_json_flag(command, "print the address as JSON, for programs");
   add_launch_options(command, arguments.launch, /*raises_priority=*/false);
   add_access_options(command);
