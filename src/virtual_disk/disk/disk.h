@@ -110,6 +110,8 @@ struct Traits {
   // flight, and should not ask for allocated() on a hot path.
   bool is_write_through = false;
   bool frees_space = true;  // discard() gives space back; not so on the view of a snapshot
+  // A read of bytes that have changed on the device fails. A remote disk does not know.
+  bool has_checksums = false;
 };
 
 // A run of bytes within a segment.

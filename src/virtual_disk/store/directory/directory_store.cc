@@ -20,7 +20,6 @@
 #include "runtime/base/coro/run_all.h"
 #include "runtime/base/log/log.h"
 #include "runtime/base/number.h"
-#include "schema/format/expected_data.h"
 #include "schema/format/layout.h"
 #include "virtual_disk/disk/lacking.h"
 #include "virtual_disk/disk/unreadable.h"
@@ -251,6 +250,7 @@ Task<Status> DirectoryStore::State::free_range(SegmentFilePointer file, Range ra
 DirectoryStore::DirectoryStore(std::unique_ptr<State> state) : state_(std::move(state)) {}
 DirectoryStore::~DirectoryStore() { state_->pool.wait_until_idle(); }
 
+disk::Traits DirectoryStore::traits() const { return {.has_checksums = state_->copies_on_write}; }
 bool DirectoryStore::was_clean() const { return state_->directory.was_clean(); }
 std::uint64_t DirectoryStore::incarnation() const { return state_->directory.incarnation(); }
 std::uint64_t DirectoryStore::identity() const { return state_->directory.identity(); }
@@ -315,12 +315,11 @@ Task<Result<Bytes>> DirectoryStore::read(Address from, std::uint64_t length) {
 }
 
 // The length of a host file is taken from the host and not from memory, because somebody may have
-// truncated the file while it is open here. Overflow files are not examined: all bytes from the
-// start of the unit in which they begin count as stored.
-Result<std::uint64_t> DirectoryStore::State::stored_length(disk::SnapshotId id, Address from,
-                                                           std::uint64_t length) {
+// truncated the file while it is open here.
+Result<std::uint64_t> DirectoryStore::State::stored_in_file(disk::SnapshotId id, Address from,
+                                                            std::uint64_t length) {
   using Kind = SnapshotFiles::Source::Kind;
-  const std::uint64_t end = std::min(end_of(from, length), format::unit_start(overflow.reach()));
+  const std::uint64_t end = end_of(from, length);
   TRY(const SegmentFilePointer file, find(from.segment));
   struct stat present{};
   if (file && ::fstat(file->file.get(), &present) != 0) {
@@ -329,7 +328,7 @@ Result<std::uint64_t> DirectoryStore::State::stored_length(disk::SnapshotId id, 
   // Callers read a single byte to learn whether all bytes before it are stored too. In a snapshot
   // that does not follow: the snapshot may have its own copy of that byte, while it shares earlier
   // bytes with a live file that has been cut. So for a single byte the loop begins at offset 0.
-  for (std::uint64_t at = length == 1 && from.offset < end ? 0 : from.offset; at < end;) {
+  for (std::uint64_t at = length == 1 ? 0 : from.offset; at < end;) {
     SnapshotFiles::Source source;
     source.kind = Kind::present;
     source.place = at;
@@ -391,7 +390,6 @@ Task<Status> DirectoryStore::write(Address to, SharedBytes data, LeaseNumber lea
     CO_TRY_STATUS(state.may_change(lease));
   }
   if (state.is_on_xfs) lengthen(*file, end);
-  // Update the length even after an error, because part of the data may have been written.
   file->length = std::max(file->length, end);
   state.mark_dirty(file);
   state.bytes_changed += data.size();
@@ -402,6 +400,7 @@ Task<Status> DirectoryStore::write(Address to, SharedBytes data, LeaseNumber lea
   if (!written && replace_bad_log_page(*file, {to.offset, end})) {
     written = write_cached(*file, to.offset, data.view());
   }
+  if (!written) file->length = os::length_of(file->path).value_or(file->length);
   CO_TRY_STATUS(written);
   if (!is_region) write_behind(state.pool, state.writes_behind, file, data.size());
   co_return Status();

@@ -122,6 +122,7 @@ class DirectoryStore final : public disk::VirtualDisk, public lock::StoreHistory
   // Counts the changes attempted under leases that are not admitted.
   std::map<disk::LeaseNumber, disk::LateChanges> late_changes() const;
 
+  disk::Traits traits() const override;
   Task<Result<Bytes>> read(disk::Address from, std::uint64_t length) override;
   Task<Result<Bytes>> read_stored(disk::SnapshotId id, disk::Address from,
                                   std::uint64_t length) override;

@@ -7,12 +7,17 @@
 // Each step of a merge gives the predecessor bytes that it read from the rest before, and only then
 // takes them from the rest. So a merge needs no record of its progress: after a power cut it begins
 // again, and finds that the predecessor has those bytes.
+//
+// A page that cannot be read stays in its rest, because the error may pass. The merge moves all
+// else, and so do those of later rests, except for what would hide that page from the predecessor.
 #include <absl/strings/str_cat.h>
 #include <fcntl.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <map>
 #include <memory>
+#include <set>
 #include <utility>
 #include <vector>
 
@@ -58,13 +63,24 @@ Result<SegmentFilePointer> open_data(const StoredSnapshot& snapshot) {
   return data;
 }
 
+// The rests that a merge could not empty, each with the segments of which it still has something.
+using Leftovers = std::map<disk::SnapshotId, std::set<Segment>>;
+
 }  // namespace
 
 // One pass over a rest. The first pass only trims it: it frees what the predecessor has too, and so
 // works on a full disk. The second pass moves all else to the predecessor, and unlists the rest.
 class DirectoryStore::State::Merge {
  public:
-  Merge(State& state, StoredSnapshotPointer rest) : state_(state), rest_(std::move(rest)) {}
+  // Borrows `leftovers`, and adds the rest to them if it has to stay.
+  Merge(State& state, StoredSnapshotPointer rest, Leftovers& leftovers)
+      : state_(state), rest_(std::move(rest)), leftovers_(leftovers) {
+    for (const StoredSnapshotPointer& one : state_.snapshots.chain()) {
+      if (one->id <= older_->id || one->id >= rest_->id || !leftovers_.contains(one->id)) continue;
+      between_.push_back(one);
+      held_.insert_range(leftovers_[one->id]);
+    }
+  }
 
   // Returns early if the store is ending, or if another deletion has changed the predecessor.
   Task<Status> run() {
@@ -102,6 +118,21 @@ class DirectoryStore::State::Merge {
 
   bool gets_copies() const { return older_ == state_.snapshots.newest(); }
 
+  // The parts of the range that the predecessor reads from this rest, if that has them.
+  std::vector<Range> gaps(Segment segment, Range range) const {
+    std::vector<Range> found = older_->gaps(segment, range);
+    for (const StoredSnapshotPointer& one : between_) {
+      for (const Range& part : std::exchange(found, {}))
+        found.append_range(one->gaps(segment, part));
+    }
+    return found;
+  }
+
+  void leave(Segment segment) {
+    left_.insert(segment);
+    held_.insert(segment);
+  }
+
   // The order is that in which a reader looks, because what the predecessor gets hides whatever the
   // rest still has of that segment. Returns whether more is to be done.
   Task<Result<bool>> step() {
@@ -114,7 +145,11 @@ class DirectoryStore::State::Merge {
     std::vector<Segment> files;
     for (auto one = rest_->whole.lower_bound(next_file_);
          one != rest_->whole.end() && files.size() < files_per_step; ++one) {
-      files.push_back(*one);
+      if (!held_.contains(*one) || gaps(*one, {0, no_end}).empty() || !moves_) {
+        files.push_back(*one);
+      } else {
+        leave(*one);
+      }
     }
     const bool has_more_files = files.size() == files_per_step;
     if (!files.empty()) CO_TRY_STATUS(co_await merge_files(files));
@@ -128,6 +163,13 @@ class DirectoryStore::State::Merge {
       CO_TRY_STATUS(co_await state_.flush());
     } else if (next_run_ < no_end) {
       CO_TRY_STATUS(co_await merge_runs());
+    } else if (!left_.empty()) {
+      log_warning(
+          absl::StrCat("pages of a deleted snapshot cannot be read, and stay on the disk "
+                       "for older ones until the next deletion or start; check the disk: ",
+                       rest_->dir));
+      leftovers_[rest_->id] = left_;
+      co_return false;
     } else {
       state_.snapshots.remove(rest_);
       std::vector<StoredSnapshotPointer> gone(1, rest_);
@@ -138,36 +180,39 @@ class DirectoryStore::State::Merge {
   }
 
   Task<Status> merge_extents(const std::vector<NowKept>& extents) {
-    SegmentFilePointer data;
-    if (moves_) {
-      CO_TRY(data, open_data(*rest_));
-    }
-    std::vector<ToKeep> needed;
+    if (moves_) CO_TRY_STATUS(co_await move_extents(extents));
     std::vector<Range> freed;
     for (const NowKept& extent : extents) {
-      if (moves_ && tells_nothing(extent)) {
-        rest_->kept.erase(extent.segment);  // So the segment's next change makes a new record.
-        continue;
-      }
-      std::vector<Range> unneeded{extent.range};
-      if (moves_) {
-        for (const Range& part : older_->gaps(extent.segment, extent.range)) {
-          needed.push_back({extent.segment, part, data, 0, place_of(extent, part.from)});
-        }
-      } else {
-        unneeded = older_->covered(extent.segment, extent.range);
-      }
       if (!CowExtents::is_in_data_file(extent.place)) continue;
-      for (const Range& part : unneeded) {
+      if (moves_ && !gaps(extent.segment, extent.range).empty()) leave(extent.segment);
+      for (const Range& part : older_->covered(extent.segment, extent.range)) {
         freed.push_back({place_of(extent, part.from), place_of(extent, part.end)});
       }
     }
-    CO_TRY_STATUS(co_await append(std::move(needed)));
     if (freed.empty()) co_return Status();
     Task<std::uint64_t> freeing = state_.pool.run(
         [file = rest_->data_path(), freed] { return punch_and_measure(file, freed); });
     rest_->kept_bytes = co_await freeing;
     co_return Status();
+  }
+
+  Task<Status> move_extents(const std::vector<NowKept>& extents) {
+    CO_TRY(const SegmentFilePointer data, open_data(*rest_));
+    std::vector<ToKeep> needed;
+    for (const NowKept& extent : extents) {
+      if (tells_nothing(extent)) {
+        rest_->kept.erase(extent.segment);  // So the segment's next change makes a new record.
+        continue;
+      }
+      const bool is_beyond_file = extent.place == CowExtents::zeros && extent.range.end == no_end;
+      for (const Range& part : gaps(extent.segment, extent.range)) {
+        const bool is_lost =
+            is_beyond_file && state_.has_large_format && shows_cut(extent.range.from, part);
+        needed.push_back({extent.segment, part, data, 0,
+                          is_lost ? CowExtents::unreadable : place_of(extent, part.from)});
+      }
+    }
+    co_return co_await append(std::move(needed));
   }
 
   // Whether the extent says that a segment had no file, and a reader would find none without it.
@@ -187,7 +232,7 @@ class DirectoryStore::State::Merge {
     Status status;
     for (const Segment segment : segments) {
       const std::string file = rest_->whole_path(segment);
-      if (older_->gaps(segment, {0, no_end}).empty()) {
+      if (gaps(segment, {0, no_end}).empty()) {
         removed_.push_back(file);
       } else if (moves_) {
         status = state_.give_file_to(*older_, segment, file);
@@ -207,12 +252,19 @@ class DirectoryStore::State::Merge {
 
   Task<Status> merge_runs() {
     std::vector<ToKeep> needed;
+    const auto add = [&needed](Range run) {
+      if (run.from < run.end) needed.push_back({Segment{}, run, nullptr, 0, CowExtents::absent});
+    };
     for (std::size_t i = 0; i < records_per_step && next_run_ < no_end; ++i) {
       const CowExtents::Found run = rest_->absent.find(next_run_);
       const std::uint64_t first = std::exchange(next_run_, run.end);
       if (!run.is_kept) continue;
-      for (const Range& part : older_->absent.gaps(first, run.end)) {
-        needed.push_back({Segment{}, part, nullptr, 0, CowExtents::absent});
+      for (Range part : older_->absent.gaps(first, run.end)) {
+        for (const Segment held : held_) {
+          if (raw(held) < part.from || raw(held) >= part.end) continue;
+          add({std::exchange(part.from, raw(held) + 1), raw(held)});
+        }
+        add(part);
       }
     }
     return append(std::move(needed));
@@ -222,7 +274,7 @@ class DirectoryStore::State::Merge {
   Task<Status> append(std::vector<ToKeep> round) {
     const bool excludes_writers = gets_copies();
     if (excludes_writers) CHECK(!std::exchange(state_.keeping, true));
-    const Status kept = co_await state_.keep_in(older_, std::move(round), UnreadablePages::record);
+    const Status kept = co_await state_.keep_in(older_, std::move(round), UnreadablePages::skip);
     if (excludes_writers) {
       state_.keeping = false;
       state_.keep_ended.notify_all();
@@ -234,6 +286,10 @@ class DirectoryStore::State::Merge {
   const StoredSnapshotPointer rest_;
   const StoredSnapshotPointer older_ = state_.snapshots.predecessor_of(rest_);
   const bool moves_ = rest_->is_trimmed;
+  Leftovers& leftovers_;
+  std::vector<StoredSnapshotPointer> between_;  // the leftovers that a reader asks before this rest
+  // The segments of which this rest keeps something, and those of which it or `between_` do.
+  std::set<Segment> left_, held_;
   Address next_extent_;
   Segment next_file_{};
   std::uint64_t next_run_ = 0;
@@ -283,6 +339,8 @@ Task<Status> DirectoryStore::State::unlist(std::vector<StoredSnapshotPointer> go
 
 Task<Status> DirectoryStore::State::finish_deletions() {
   const Mutex::Guard alone = co_await deletions_mutex.lock();
+  Leftovers leftovers;
+  const auto is_due = [&](auto& one) { return one->is_rest && !leftovers.contains(one->id); };
   while (!is_ending) {
     if (broken) co_return fail(*broken);
     if (!unlisted.empty()) {
@@ -296,13 +354,13 @@ Task<Status> DirectoryStore::State::finish_deletions() {
       }
       continue;
     }
-    // Rests are moved from the oldest on, so each is next to its predecessor by then.
+    // Rests are moved from the oldest on, so only leftovers precede each by then.
     const std::vector<StoredSnapshotPointer>& chain = snapshots.chain();
     auto rest =
         std::ranges::find_if(chain, [](auto& one) { return one->is_rest && !one->is_trimmed; });
-    if (rest == chain.end()) rest = std::ranges::find_if(chain, &StoredSnapshot::is_rest);
+    if (rest == chain.end()) rest = std::ranges::find_if(chain, is_due);
     if (rest == chain.end()) break;
-    Merge merge(*this, *rest);
+    Merge merge(*this, *rest, leftovers);
     const Status merged = co_await merge.run();
     if (merged) continue;
     // The snapshot is deleted all the same, and the older ones go on reading from its rest.

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "schema/format/expected_data.h"
 #include "virtual_disk/store/directory/directory_store_state.h"
 
 namespace plumeria::stores {
@@ -88,6 +89,30 @@ Task<Status> DirectoryStore::State::discard_overflow(DirectoryStore& store, Addr
   OverflowFiles next = overflow;
   next.remove_from(from);
   co_return co_await save_overflow_files(store, std::move(next), lease);
+}
+
+// A unit can begin in one host file and end in the next. A write to the second does not lengthen
+// the first, so the unit's bytes in the first always count as stored.
+Result<std::uint64_t> DirectoryStore::State::stored_length(SnapshotId id, Address from,
+                                                           std::uint64_t length) {
+  OverflowFiles of_snapshot;
+  if (id != SnapshotId::none) {
+    TRY(of_snapshot, overflow_files_of(id));
+  }
+  const OverflowFiles& table = id == SnapshotId::none ? overflow : of_snapshot;
+  const std::uint64_t end = std::min(end_of(from, length), disk::segment_limit);
+  for (std::uint64_t at = from.offset; at < end;) {
+    const std::uint64_t file_end = (at / table.reach() + 1) * table.reach();
+    const std::uint64_t examined_end = std::min(end, format::unit_start(file_end));
+    if (at < examined_end) {
+      const Runs runs = table.runs({from.segment, at}, examined_end);
+      if (runs.empty()) return at - from.offset;
+      TRY(const std::uint64_t stored, stored_in_file(id, runs[0].place, runs[0].length));
+      if (stored < runs[0].length) return at + stored - from.offset;
+    }
+    at = file_end;
+  }
+  return length;
 }
 
 Task<Result<Bytes>> DirectoryStore::State::read_runs(DirectoryStore& store, SnapshotId id,

@@ -165,9 +165,9 @@ Task<Status> DirectoryStore::State::keep_in(StoredSnapshotPointer to, std::vecto
     return pool.run([to, round, unreadable] { return copy_away(*to, round, unreadable); });
   };
   Result<std::vector<NowKept>> done = co_await copy(UnreadablePages::fail);
-  if (!done && done.error().code == Errc::corrupt && pages == UnreadablePages::record) {
+  if (!done && done.error().code == Errc::corrupt && pages != UnreadablePages::fail) {
     CO_TRY_STATUS(co_await set_format(store_format_unreadable));
-    done = co_await copy(UnreadablePages::record);
+    done = co_await copy(pages);
   }
   if (!done && done.error().code == Errc::io) co_return break_down(done.error());
   if (!done && done.error().code == Errc::corrupt) co_return fail(Errc::io, done.error().what);

@@ -170,7 +170,7 @@ struct DirectoryStore::State {
   Task<Status> keep_end(Segment segment);
   Task<Status> keep_round(std::vector<std::pair<Segment, Range>> wanted, bool looks_ahead);
   std::uint64_t look_ahead(Segment segment, Range range);
-  // Copies a round into the snapshot. With UnreadablePages::record it first tries without.
+  // Copies a round into the snapshot. It first tries with UnreadablePages::fail.
   Task<Status> keep_in(StoredSnapshotPointer to, std::vector<ToKeep> round, UnreadablePages pages);
   // Keeps and discards the first part of the range. Returns the offset at which that part ends.
   Task<Result<std::uint64_t>> keep_and_discard_some(Segment segment, Range range,
@@ -202,6 +202,7 @@ struct DirectoryStore::State {
   // Deleted snapshots (directory_store_deletion.cc).
   class Merge;
   // Merges all rests and removes the files of all deleted snapshots, unless the store is ending.
+  // A rest with pages that cannot be read stays, with only those, for a later call.
   Task<Status> finish_deletions();
   Task<void> finish_deletions_in_background();
   // Writes the list without snapshots that have left the chain, and queues their removal.
@@ -228,6 +229,8 @@ struct DirectoryStore::State {
   // Returns how many of the `length` bytes at `from` come before the end of their host files, in
   // the snapshot `id`, or on the live disk if that is none.
   Result<std::uint64_t> stored_length(disk::SnapshotId id, Address from, std::uint64_t length);
+  // The same for bytes that lie in one host file.
+  Result<std::uint64_t> stored_in_file(disk::SnapshotId id, Address from, std::uint64_t length);
   static Task<Result<Bytes>> read_runs(DirectoryStore& store, disk::SnapshotId id, Runs runs,
                                        std::uint64_t from, std::uint64_t length);
   static Task<Result<std::optional<Extent>>> first_extent(DirectoryStore& store,

@@ -474,6 +474,15 @@ TEST_F(SnapshotsTest, ADamagedIndexIsNotTakenForATornOne) {
   EXPECT_FALSE(reopen(false));
 }
 
+TEST_F(SnapshotsTest, AnIndexThatHasLostWholeRecordsDoesNotShowThePresent) {
+  write({region, 0}, filled(5 * 4096, 1));
+  const SnapshotId id = make("a");
+  write({region, 0}, filled(10, 2));
+  write({region, 8192}, filled(10, 2));
+  std::filesystem::resize_file(directory_of(id) + "/index", 48);
+  EXPECT_THAT(salvage(), testing::ElementsAre(testing::StartsWith("lost: snapshot a")));
+}
+
 // Snapshots a, b and c, and a clean end. Each keeps one page; a needs that of b, too.
 class DamagedSnapshotsTest : public SnapshotsTest {
  protected:
@@ -646,6 +655,52 @@ TEST_F(SnapshotsTest, WhatCannotBeReadCanBeReplacedAndStaysUnreadableInTheSnapsh
     EXPECT_EQ(wait(store->next_snapshot_extent(id, gone, 0)).value(), (disk::Extent{0, 4096}));
     EXPECT_EQ(read(id, {gone, 4096}, 4096), Bytes(4096));
     EXPECT_EQ(wait(store->read({gone, 0}, 4096)).value(), filled(4096, 2));
+  }
+}
+
+// The data file of the rest lacks its last page for a while, which the merge takes for unreadable.
+TEST_F(SnapshotsTest, AMergeKeepsAPageThatItCannotReadAndALaterOneFinishes) {
+  write({file, 0}, filled(8 * 4096, 1));
+  const SnapshotId oldest = make("a"), second = make("b");
+  write({file, 0}, filled(4096, 2));
+  write({file, 4 * 4096}, filled(4096, 2));
+  const SnapshotId third = make("c");
+  write({file, 4 * 4096}, filled(4096, 3));
+  write({file, 6 * 4096}, filled(4096, 3));
+  const SnapshotId fourth = make("d");
+  ASSERT_TRUE(wait(store->discard({file, 0}, to_the_end, me)));
+  const SnapshotId fifth = make("e");
+  write({gone, 0}, filled(4096, 4));
+  const std::string data = directory_of(second) + "/data";
+  std::filesystem::resize_file(data, 4096);
+  for (const SnapshotId id : {second, third, fourth, fifth}) {
+    ASSERT_TRUE(wait(store->delete_snapshot(id, me)));
+  }
+  EXPECT_EQ(directories(), 3u);  // The fourth has the file, which would hide the page.
+  std::ofstream(data, std::ios::app | std::ios::binary) << std::string(4096, '\1');
+  EXPECT_EQ(read(oldest, {file, 0}, 8 * 4096), filled(8 * 4096, 1));
+  ASSERT_TRUE(reopen(false));
+  serve_until([this] { return directories() == 1; });
+  EXPECT_EQ(read(oldest, {file, 0}, 8 * 4096), filled(8 * 4096, 1));
+  EXPECT_EQ(read(oldest, {gone, 0}, 4096), Bytes(4096));
+}
+
+TEST_F(SnapshotsTest, AWriteBeforeTheCutOfAFileThatHadGrownDoesNotHideTheLoss) {
+  for (const bool is_through_rest : {false, true}) {
+    const Segment segment = is_through_rest ? gone : file;
+    write({segment, 0}, filled(8 * 4096, 1));
+    const SnapshotId id = make(absl::StrCat("older", is_through_rest));
+    write({segment, 8 * 4096}, filled(4096, 2));
+    const SnapshotId later = is_through_rest ? make("later") : id;
+    std::filesystem::resize_file(segment_path(path, segment), 2 * 4096);
+    ASSERT_TRUE(reopen(true));
+    write({segment, 4096}, filled(4096, 3));
+    if (is_through_rest) {
+      ASSERT_TRUE(wait(store->delete_snapshot(later, me)));
+    }
+    EXPECT_EQ(read(id, {segment, 0}, 2 * 4096), filled(2 * 4096, 1));
+    const Result<Bytes> lost = wait(store->read_stored(id, {segment, 4 * 4096}, 4096));
+    EXPECT_TRUE(!lost || lost->empty());
   }
 }
 

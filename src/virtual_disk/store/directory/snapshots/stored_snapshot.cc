@@ -4,7 +4,9 @@
 #include <absl/strings/str_cat.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/fs.h>
 #include <stdio.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -105,6 +107,28 @@ Result<Registers> registers_in(const std::string& path) {
   return registers;
 }
 
+Bytes encode_length(SnapshotId id, std::uint64_t length) {
+  Writer writer;
+  writer.put(length);
+  writer.put(checksum(writer.view(), seed_of(id, 0)));
+  return writer.take();
+}
+
+// An index that has lost whole records at its end looks sound, and its snapshot would show newer
+// data. The file `length` tells. It is only a lower bound, so it needs no sync, and may be missing.
+void save_index_length(const StoredSnapshot& snapshot) {
+  const std::string path = snapshot.length_path();
+  if (const auto file = os::open_file(path, O_WRONLY | O_CREAT)) {
+    (void)os::write_at(file->get(), path, 0, encode_length(snapshot.id, snapshot.index_length));
+  }
+}
+
+std::uint64_t saved_index_length(const StoredSnapshot& snapshot) {
+  const Bytes saved = os::read_file(snapshot.length_path(), 16).value_or(Bytes());
+  const std::uint64_t length = saved.size() == 16 ? load<std::uint64_t>(saved.data()) : 0;
+  return saved == encode_length(snapshot.id, length) ? length : 0;
+}
+
 // A power cut may leave torn records that were never acknowledged; they are ignored. A bad record
 // is damage if a later record shows that it was durable, or if the store was shut down cleanly.
 Status read_index(StoredSnapshot& snapshot, bool was_clean) {
@@ -128,7 +152,7 @@ Status read_index(StoredSnapshot& snapshot, bool was_clean) {
     }
   }
   snapshot.index_length = at;
-  if (was_clean && at != bytes.size()) {
+  if ((was_clean && at != bytes.size()) || at < saved_index_length(snapshot)) {
     return fail(Errc::corrupt, absl::StrCat(path, " at ", at));
   }
   for (std::uint64_t later = at + record_size; later + record_size <= bytes.size();
@@ -180,21 +204,34 @@ Status copy_run(const DataFile& to, const ToKeep& from, Range run, std::uint64_t
   return {};
 }
 
-// Copies a run to the end of the data file. If the run cannot be read, and `data.pages` is
-// UnreadablePages::record, it is split in halves until the unreadable pages are found. Those are
-// recorded as unreadable, and the others are copied.
+// Lets the data file share a page with its source, which needs no read. So the page is back if its
+// error passes. Btrfs and XFS can do that.
+bool share_page(const DataFile& to, const ToKeep& from, Range page, std::uint64_t place) {
+  const file_clone_range range{
+      .src_fd = from.file->file.get(),
+      .src_offset = from.place ? *from.place + (page.from - from.range.from) : page.from,
+      .src_length = page.end - page.from,
+      .dest_offset = place};
+  return range.src_length == os::host_block && ::ioctl(to.file.get(), FICLONERANGE, &range) == 0;
+}
+
+// Copies a run to the end of the data file. If the run cannot be read, it is split in halves until
+// the unreadable pages are found, unless `data.pages` is UnreadablePages::fail.
 Status append_run(DataFile& data, const ToKeep& part, Range run, std::vector<NowKept>& kept) {
   const std::uint64_t place =
       (data.end + os::host_block - 1) / os::host_block * os::host_block + run.from % os::host_block;
+  const std::uint64_t first = run.from / os::host_block, last = (run.end - 1) / os::host_block;
   const Status copied = copy_run(data, part, run, place);
-  if (copied) {
+  const bool goes_on =
+      !copied && copied.error().code == Errc::corrupt && data.pages != UnreadablePages::fail;
+  if (copied || (goes_on && first == last && share_page(data, part, run, place))) {
     data.end = place + (run.end - run.from);
     kept.push_back({part.segment, run, place});
     return {};
   }
-  if (copied.error().code != Errc::corrupt || data.pages == UnreadablePages::fail) return copied;
-  const std::uint64_t first = run.from / os::host_block, last = (run.end - 1) / os::host_block;
+  if (!goes_on) return copied;
   if (first == last) {
+    if (data.pages == UnreadablePages::skip) return {};
     log_warning(copied.error().what + "; the snapshots that have this page cannot read it either");
     kept.push_back({part.segment, run, CowExtents::unreadable});
     return {};
@@ -204,14 +241,24 @@ Status append_run(DataFile& data, const ToKeep& part, Range run, std::vector<Now
   return append_run(data, part, {middle, run.end}, kept);
 }
 
-// Copies one range. Holes are recorded as zeros and take no space.
+// Copies one range. Holes are recorded as zeros and take no space. Bytes that the host file has
+// lost are recorded as unreadable.
 Status copy_part(DataFile& data, const ToKeep& part, std::vector<NowKept>& kept) {
   if (part.place) {
     if (CowExtents::is_in_data_file(*part.place)) return append_run(data, part, part.range, kept);
     kept.push_back({part.segment, part.range, *part.place});
     return {};
   }
-  const std::uint64_t stored = std::clamp(part.stored, part.range.from, part.range.end);
+  struct stat host{};
+  if (part.file && ::fstat(part.file->file.get(), &host) != 0) {
+    return fail(unreadable(os::host_error(errno, "stat", part.file->path)));
+  }
+  const std::uint64_t length = std::min(part.stored, static_cast<std::uint64_t>(host.st_size));
+  const bool is_cut = shows_cut(length, part.range);
+  if (is_cut && data.pages != UnreadablePages::record) {
+    return fail(Errc::corrupt, absl::StrCat("segment ", absl::Hex(raw(part.segment)), " is cut"));
+  }
+  const std::uint64_t stored = std::clamp(length, part.range.from, part.range.end);
   std::uint64_t at = part.range.from;
   const auto are_zeros = [&](std::uint64_t end) {
     if (at < end) kept.push_back({part.segment, {at, end}, CowExtents::zeros});
@@ -235,7 +282,11 @@ Status copy_part(DataFile& data, const ToKeep& part, std::vector<NowKept>& kept)
     TRY_STATUS(append_run(data, part, run, kept));
     at = run.end;
   }
-  are_zeros(part.range.end);
+  if (is_cut) {
+    kept.push_back({part.segment, {at, part.range.end}, CowExtents::unreadable});
+  } else {
+    are_zeros(part.range.end);
+  }
   return {};
 }
 
@@ -268,6 +319,7 @@ Result<std::vector<NowKept>> copy_round(StoredSnapshot& snapshot, const std::vec
   }
   TRY_STATUS(write_index(snapshot, kept));
   snapshot.data_length = data.end;
+  save_index_length(snapshot);
   return kept;
 }
 

@@ -2,6 +2,7 @@
 // snapshot_files.h explains how snapshots depend on each other.
 //
 //   snapshots/ID/index      a record for each copy-on-write extent, and each run of absent segments
+//   snapshots/ID/length     how long the index is at least
 //   snapshots/ID/data       the bytes of those extents
 //   snapshots/ID/registers  the registers at the time of the snapshot
 //   snapshots/ID/segments/  segment files that were discarded as a whole since then
@@ -62,6 +63,7 @@ struct StoredSnapshot {
   // The files are opened for each use, because a store may have more snapshots than a process has
   // descriptors.
   std::string index_path() const { return dir + "/index"; }
+  std::string length_path() const { return dir + "/length"; }
   std::string data_path() const { return dir + "/data"; }
   std::string whole_path(disk::Segment segment) const;
   bool is_absent(disk::Segment segment) const;
@@ -92,6 +94,14 @@ struct ToKeep {
   std::optional<std::uint64_t> place = std::nullopt;
 };
 
+// Whether a host file of this length has been cut, given that a snapshot still needs `gap` of it.
+// What lies beyond a file's last page is kept in one extent without an end, and host files never
+// shrink. So a gap that ends out there shows that the file was longer once.
+inline bool shows_cut(std::uint64_t length, Range gap) {
+  return gap.end != no_end &&
+         gap.end > (length + os::host_block - 1) / os::host_block * os::host_block;
+}
+
 // `dir` is the directory that holds all snapshots.
 std::string directory_of_snapshot(const std::string& dir, disk::SnapshotId id);
 // Reads the part of the snapshot that older snapshots depend on too. Errc::corrupt and
@@ -103,10 +113,10 @@ Status read_registers(StoredSnapshot& snapshot);
 // valid. Blocks.
 Status cut_off_unfinished(const StoredSnapshot& snapshot);
 
-// What copy_away() does with a page of live data that the host cannot read. It either fails, or
-// records the page as CowExtents::unreadable. Recording requires that the store's format has been
-// set to store_format_unreadable.
-enum class UnreadablePages : std::uint8_t { fail, record };
+// What copy_away() does with a page that the host can neither read nor share between two files. It
+// fails, leaves the page out, or records it as CowExtents::unreadable. Recording requires that the
+// store's format has been set to store_format_unreadable.
+enum class UnreadablePages : std::uint8_t { fail, skip, record };
 
 // Copies all the ranges into the snapshot, durably. After an error none of them is kept.
 // Errc::corrupt: the live data cannot be read, and the snapshot is unharmed. Errc::io: the state of
