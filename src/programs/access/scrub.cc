@@ -121,6 +121,7 @@ class ScrubRun final : public fsck::Observer {
                               .damaged = report->problem_count};
     if (options.scrub->reads_data) result.bytes = report->data_bytes;
     result.unfinished = other_position_;
+    result.has_checksums = open_->disk().traits().has_checksums;
     (void)runtime_.run(open_->close(/*has_failed=*/false));
     return ScrubOutcome{*std::move(report), result};
   }
@@ -303,7 +304,12 @@ Result<ScrubOutcome> scrub(Store& store, const fsck::Options& options, bool rest
   Result<ScrubOutcome> outcome = store.location().kind == Location::Kind::directory
                                      ? scrub_unused(store, lock, options, restarts)
                                      : scrub_in_use(store, lock, options, restarts);
-  if (outcome) outcome->recorded = store.record_scrub(outcome->result);
+  if (!outcome) return outcome;
+  outcome->recorded = store.record_scrub(outcome->result);
+  if (store.location().kind == Location::Kind::served) {  // Only the server knows its host.
+    const Result<admin::StatusReport> status = store.status();
+    outcome->result.has_checksums = status && status->scrub && status->scrub->has_checksums;
+  }
   return outcome;
 }
 

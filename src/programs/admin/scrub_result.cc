@@ -15,7 +15,8 @@ std::string ScrubResult::verdict() const {
   };
   add(unreadable, "unreadable");
   add(damaged, "damaged");
-  return text.empty() ? "clean" : text;
+  if (!text.empty()) return text;
+  return bytes && !has_checksums ? "readable, not verified" : "clean";
 }
 
 Task<Result<std::optional<ScrubResult>>> read_scrub_result(disk::VirtualDisk& disk) {
@@ -26,6 +27,7 @@ Task<Result<std::optional<ScrubResult>>> read_scrub_result(disk::VirtualDisk& di
 
 Task<Status> write_scrub_result(disk::VirtualDisk& disk, ScrubResult result,
                                 lock::LeaseNumber lease) {
+  result.has_checksums = disk.traits().has_checksums;
   Bytes value = to_bytes(as_bytes(json::encode(result)));
   CO_TRY(const disk::Register stored, co_await disk.read_register(disk::scrub_register));
   CO_TRY_STATUS(

@@ -34,15 +34,16 @@ struct ScrubResult {
   std::uint64_t unreadable = 0, damaged = 0;
   std::uint64_t doubtful = 0;  // Ignored; no key is ever taken out of the JSON.
   std::optional<UnfinishedScrub> unfinished = std::nullopt;  // a later one
+  bool has_checksums = false;  // The storage below the store would refuse to read a changed bit.
 
-  // "clean", or "2 unreadable, 1 damaged".
+  // "clean", "readable, not verified", or "2 unreadable, 1 damaged".
   std::string verdict() const;
   void json_fields(json::Coder coder);
 };
 
 // Returns nothing if the store was never scrubbed.
 Task<Result<std::optional<ScrubResult>>> read_scrub_result(disk::VirtualDisk& disk);
-// Durable on return.
+// Durable on return. It takes ScrubResult::has_checksums from `disk`.
 Task<Status> write_scrub_result(disk::VirtualDisk& disk, ScrubResult result,
                                 lock::LeaseNumber lease);
 

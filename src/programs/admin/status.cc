@@ -330,6 +330,7 @@ void ScrubResult::json_fields(json::Coder coder) {
   coder.field("damaged", damaged);
   coder.field("doubtful", doubtful);
   coder.sparse("unfinished", unfinished);
+  coder.sparse("has_checksums", has_checksums);
 }
 
 std::vector<RecordedLease> leases_in(const lock::View& view) {

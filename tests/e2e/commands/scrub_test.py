@@ -76,11 +76,14 @@ class Scrub(ScrubCase):
         self.check_by_each_name(mount.path, store)
         mount.umount()
         finished = self.check_by_each_name(store)["finished_ms"] / 1000
-        self.assertRegex(run(PLUMERIA, "status", store).stdout, r"(?m)^scrub .* UTC: clean$")
+        verifies = "://" in str(store) or run("stat", "-fc%T", store).stdout in ("btrfs\n", "zfs\n")
+        verdict = "clean" if verifies else "readable, not verified"
+        self.assertRegex(run(PLUMERIA, "status", store).stdout, rf"(?m)^scrub .* UTC: {verdict}$")
         server = self.world.serve(store, options=["--metrics", address])
         mount = self.world.mount(server, "m")
         self.assertAlmostEqual(web.metrics(address)["last_scrub_timestamp_seconds"], finished, 1)
         self.check_by_each_name(server.address, mount.path, store)
+        self.assertRegex(run(PLUMERIA, "scrub", server.address, "--data").stdout, f": {verdict}$")
 
     def test_no_user_gets_a_snapshot_that_a_scrub_would_delete(self):
         mount = self.world.mount(self.world.mkfs("store", *MKFS), "m")

@@ -37,7 +37,10 @@ class OpenDisk final : public ObjectDisk, public KeepsIndex {
       : world_(world), store_(std::move(store)), control_(std::move(control)) {}
 
   Traits traits() const override {
-    return {.reserves_space = false, .has_exact_holes = false, .is_write_through = true};
+    return {.reserves_space = false,
+            .has_exact_holes = false,
+            .is_write_through = true,
+            .has_checksums = true};
   }
 
   Task<Result<Bytes>> read(Address from, std::uint64_t length) override {
