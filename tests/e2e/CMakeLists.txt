@@ -25,8 +25,8 @@ set(full
   commands/lock_command commands/lock_library commands/manners commands/mount_table commands/observe
   commands/operations commands/quota_space commands/snapshot_directory commands/subdir
   commands/second_mount commands/successor commands/surroundings commands/upgrading
-  crash/bad_pages crash/broken_disk crash/failing_calls crash/killed_calls crash/lockd
-  crash/lost_files crash/rollback crash/slow_disk crash/sound_files crash/standby
+  crash/bad_pages crash/broken_disk crash/failing_calls crash/islands crash/killed_calls
+  crash/lockd crash/lost_files crash/rollback crash/slow_disk crash/sound_files crash/standby
   harness/harness harness/scripts
   monitoring/browser monitoring/dashboard monitoring/metrics monitoring/prometheus
   posix/exec posix/failed_writes posix/new_files posix/offsets posix/overload posix/space_back

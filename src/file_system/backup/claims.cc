@@ -5,6 +5,7 @@
 
 #include "file_system/backup/compare.h"
 #include "schema/format/alloc_group.h"
+#include "schema/format/expected_data.h"
 #include "schema/format/inode.h"
 #include "schema/format/xattrs.h"
 
@@ -25,6 +26,10 @@ void claim(Claims::Lengths& lengths, std::uint64_t number, std::uint64_t bytes) 
 void claim_data(const format::InodeView& inode, Claims& claims) {
   const std::uint64_t size = inode.links() == 0 ? 0 : inode.size();
   if (inode.data_segment() != 0) claim(claims.segments, inode.data_segment(), size);
+  if (format::ExpectedData::of(inode).has_table()) {
+    claim(claims.segments, format::length_table_of(inode.data_segment()),
+          format::length_table_size(size));
+  }
   for (std::size_t page = 0; page < format::small_count; ++page) {
     const std::uint64_t number = inode.small(page);
     if (number == 0 || number >= disk::segment_limit / format::block_size) continue;

@@ -14,6 +14,7 @@
 #include "schema/format/expected_data.h"
 #include "schema/format/inode.h"
 #include "virtual_disk/disk/keeps_index.h"
+#include "virtual_disk/disk/length_table.h"
 
 namespace plumeria::backup {
 namespace {
@@ -41,9 +42,12 @@ Task<Result<Ranges>> changed_inodes(World world, Image& one, Image& other,
       for (std::uint64_t at = 0; at + size <= part.length(); at += size) {
         const ByteView a = ByteView(first).subspan(at, size),
                        b = ByteView(second).subspan(at, size);
-        const std::size_t owned =
-            segments.erase(disk::Segment{format::InodeView(a).data_segment()}) +
-            segments.erase(disk::Segment{format::InodeView(b).data_segment()});
+        std::size_t owned = 0;
+        for (const ByteView inode : {a, b}) {
+          const std::uint64_t segment = format::InodeView(inode).data_segment();
+          owned += segments.erase(disk::Segment{segment}) +
+                   segments.erase(disk::Segment{format::length_table_of(segment)});
+        }
         if (owned > 0 || std::memcmp(a.data(), b.data(), size) != 0) {
           found.push_back({range.segment, from + at, from + at + size});
         }
@@ -96,16 +100,21 @@ Task<Result<Ranges>> still_lost(World world, Image& image, format::Geometry geom
                                 Ranges lost) {
   Ranges expected, found;
   if (lost.empty()) co_return found;
+  std::vector<std::pair<disk::SegmentRange, format::ExpectedData>> files;
   const InodeVisitor see = [&](format::BlockId, ByteView block) {
     const format::InodeView inode(block);
-    const format::ExpectedData data = format::ExpectedData::of(inode);
-    for (const auto range : data.ranges()) {
-      const disk::Segment segment{inode.data_segment()};
-      std::ranges::copy(clipped(lost, {segment, range.begin, range.end}),
-                        std::back_inserter(expected));
-    }
+    const disk::SegmentRange all{disk::Segment{inode.data_segment()}, 0, inode.size()};
+    if (!clipped(lost, all).empty()) files.emplace_back(all, format::ExpectedData::of(inode));
   };
   CO_TRY_STATUS(co_await visit_inodes(world, image, geometry, std::move(inodes), see));
+  for (const auto& file : files) {
+    CO_TRY(const format::ExpectedData data,
+           co_await disk::with_length_table(image.recovered(), file.second, file.first));
+    for (const auto range : data.ranges()) {
+      std::ranges::copy(clipped(lost, {file.first.segment, range.begin, range.end}),
+                        std::back_inserter(expected));
+    }
+  }
   for (const disk::SegmentRange& range : expected) {
     Ranges data(1, range);
     CO_TRY(data, co_await list_extents(world.executor, image, data));

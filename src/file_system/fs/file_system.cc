@@ -78,7 +78,7 @@ struct FileSystem::Parts {
   NewBlocks new_blocks{{world, disk, lease}};
   Refusals refusals{{world, disk, log, cache, upcalls, lease, files, inodes, lost_data, data_cache,
       orphans, options.on_loss}};
-  Expectations expectations{{world.executor, disk, log, cache, files}};
+  Expectations expectations{{world.executor, disk, log, cache, clerk, lease, files}};
   DataWriter writer{{world, disk, log, cache, lease, budget, files, inodes, data_cache,
       logged_data, adoption, allocator, orphans, new_blocks, expectations, options.disk_is_remote}};
   WriteBehind write_behind{{world, disk, lease, budget, writer}};

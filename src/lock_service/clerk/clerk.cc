@@ -571,6 +571,7 @@ void Clerk::note_change(LockName name) const {
 }
 
 const JoinResult& Clerk::join_result() const { return state_->lease_client.join_result(); }
+ReleaseNumber Clerk::store_release() const { return state_->lease_client.store_release(); }
 
 Status Clerk::check_mode(Mode mode) const {
   if (mode != Mode::exclusive || !join_result().is_read_only) return {};

@@ -403,6 +403,7 @@ class Clerk final : public PinOwner {
   void note_change(LockName name) const;
 
   const JoinResult& join_result() const;
+  ReleaseNumber store_release() const;
   // Errc::read_only if this lease cannot get locks in `mode`.
   Status check_mode(Mode mode) const;
   bool usable() const;  // neither suspended nor lost

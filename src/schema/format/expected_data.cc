@@ -13,7 +13,7 @@ constexpr std::size_t ranges_at = sentinels_at + 2 * small_count;
 constexpr std::size_t area_end = ranges_at + 16 * expected_ranges_max;
 static_assert(area_end <= inode_size_min);
 
-constexpr std::uint8_t flag_present = 1, flag_incomplete = 2;
+constexpr std::uint8_t flag_present = 1, flag_incomplete = 2, flag_table = 4;
 
 }  // namespace
 
@@ -31,17 +31,21 @@ ExpectedData ExpectedData::of(const InodeView& inode) {
   }
   found.cut(inode.size());
   found.is_incomplete_ = (flags & flag_incomplete) != 0;
+  found.has_table_ = (flags & flag_table) != 0 && inode.data_segment() != 0;
   return found;
 }
 
 void ExpectedData::store(MutableByteView inode) const {
   const bool is_inline = InodeView(inode).inline_length() > 0;
-  const std::uint8_t flags = flag_present | (is_incomplete_ ? flag_incomplete : 0);
+  ExpectedData kept = *this;
+  kept.take_overflow();
+  const std::uint8_t flags =
+      flag_present | (kept.is_incomplete_ ? flag_incomplete : 0) | (has_table_ ? flag_table : 0);
   plumeria::store(&inode[flags_at], is_inline || empty() ? std::uint8_t{0} : flags);
   if (is_inline) return;
   plumeria::store(&inode[sentinels_at], sentinels_);
   for (std::size_t i = 0; i < expected_ranges_max; ++i) {
-    const Range range = i < ranges_.size() ? ranges_[i] : Range();
+    const Range range = i < kept.ranges_.size() ? kept.ranges_[i] : Range();
     plumeria::store(&inode[ranges_at + 16 * i], range.begin);
     plumeria::store(&inode[ranges_at + 16 * i + 8], range.end);
   }
@@ -60,7 +64,7 @@ void ExpectedData::add(const ExpectedData& other, std::uint64_t size) {
 void ExpectedData::cut(std::uint64_t size) {
   punch(size, ~std::uint64_t{0});
   erase_sentinels(size, small_limit);
-  if (size == 0) is_incomplete_ = false;
+  if (size == 0) is_incomplete_ = has_table_ = false;
 }
 
 // ---- Ranges ----
@@ -95,9 +99,21 @@ void ExpectedData::add_range(std::uint64_t begin, std::uint64_t end) {
     joined = {std::min(joined.begin, last->begin), std::max(joined.end, last->end)};
   }
   ranges_.insert(ranges_.erase(first, last), joined);
-  if (ranges_.size() <= expected_ranges_max) return;
-  ranges_.erase(std::ranges::min_element(ranges_, {}, [](Range r) { return r.end - r.begin; }));
+}
+
+// The last range shows any cut of a host file, even without a table. The first one is where the
+// ranges of a file that has become dense are joined.
+ExpectedData ExpectedData::take_overflow() {
+  ExpectedData overflow;
+  if (ranges_.size() <= expected_ranges_max) return overflow;
+  std::ranges::stable_sort(ranges_.begin() + 1, ranges_.end() - 1, std::greater(),
+                           [](Range range) { return range.end - range.begin; });
+  overflow.ranges_.assign(ranges_.begin() + expected_ranges_max - 1, ranges_.end() - 1);
+  ranges_.erase(ranges_.begin() + expected_ranges_max - 1, ranges_.end() - 1);
+  std::ranges::sort(ranges_, {}, &Range::begin);
+  std::ranges::sort(overflow.ranges_, {}, &Range::begin);
   is_incomplete_ = true;
+  return overflow;
 }
 
 void ExpectedData::punch(std::uint64_t begin, std::uint64_t end) {

@@ -10,7 +10,8 @@
 //   these bytes are long enough to contain them. It says nothing about the contents: the bytes may
 //   be zeros, and the host may keep them as holes. A range always begins at a multiple of
 //   expected_unit, because a host file or object that reaches one byte of a unit also reaches all
-//   earlier bytes of that unit.
+//   earlier bytes of that unit. The inode has room for expected_ranges_max ranges. Any others are
+//   in the file's length table (disk/length_table.h).
 // - Sentinels, for the file's small blocks. The small blocks of all files share one segment, and
 //   any new file may lengthen it again after a loss, so its length proves nothing. Instead the
 //   inode names one byte of each small block that is not zero. If that byte reads as zero, the
@@ -42,9 +43,15 @@ namespace plumeria::format {
 // object of its own.
 constexpr std::uint64_t expected_unit = 4u << 20;
 constexpr std::size_t expected_ranges_max = 10;
+constexpr std::uint64_t length_entry_size = 4;  // bytes of a length table for each unit
 
 constexpr std::uint64_t unit_start(std::uint64_t offset) {
   return offset / expected_unit * expected_unit;
+}
+
+// The bytes of a length table that count for a file of `size` bytes.
+constexpr std::uint64_t length_table_size(std::uint64_t size) {
+  return (size + expected_unit - 1) / expected_unit * length_entry_size;
 }
 
 class ExpectedData {
@@ -60,7 +67,7 @@ class ExpectedData {
   static ExpectedData of(const InodeView& inode);
   // Encodes this value into the inode's block. Requires: the inode is a regular file. Inline data
   // occupy the same bytes of the inode, so an inode that has them is only marked as expecting
-  // nothing.
+  // nothing. Ranges that take_overflow() would return are left out.
   void store(MutableByteView inode) const;
 
   bool empty() const { return *this == ExpectedData(); }
@@ -73,6 +80,13 @@ class ExpectedData {
   // dropped for lack of room. The file system then looks for them on the disk at a later commit.
   bool is_incomplete() const { return is_incomplete_; }
   void set_incomplete(bool is_incomplete) { is_incomplete_ = is_incomplete; }
+  // Whether the file may have a length table. That lasts as long as its data segment.
+  bool has_table() const { return has_table_; }
+  void set_has_table() { has_table_ = true; }
+  // Whether ranges may have been left out for lack of room.
+  bool may_have_more() const {
+    return has_table_ || (is_incomplete_ && ranges_.size() == expected_ranges_max);
+  }
 
   // ---- Ranges ----
   // The ranges are in ascending order, and neither overlap nor touch.
@@ -85,9 +99,11 @@ class ExpectedData {
   // byte does.
   std::uint64_t end_within(std::uint64_t begin, std::uint64_t end) const;
   // Records that the data segment has the bytes [begin, end). `begin` is rounded down to the start
-  // of its unit. If that makes more than expected_ranges_max ranges, the shortest range is dropped,
-  // and the value becomes incomplete.
+  // of its unit.
   void add_range(std::uint64_t begin, std::uint64_t end);
+  // Removes and returns the ranges for which an inode has no room. If there are any, this value
+  // becomes incomplete. It keeps the first range, the last one, and the longest of the others.
+  ExpectedData take_overflow();
   // Withdraws the bytes that may no longer be stored after a discard of [begin, end). A discard
   // shortens an object only if it reaches the object's end. So in a unit whose expected bytes go on
   // after `end`, nothing is withdrawn.
@@ -119,7 +135,7 @@ class ExpectedData {
   std::vector<Range> ranges_;
   // For each page, 1 plus the offset of its sentinel within the page, or 0 if it has no sentinel.
   std::array<std::uint16_t, small_count> sentinels_{};
-  bool is_incomplete_ = false;
+  bool is_incomplete_ = false, has_table_ = false;
 };
 
 }  // namespace plumeria::format

@@ -23,12 +23,14 @@ TEST(ExpectedData, RangesReachBackToTheStartOfTheirUnitAndJoin) {
   EXPECT_THAT(data.ranges(), ElementsAre(Range{0, unit + 200}));
 }
 
-TEST(ExpectedData, TheShortestOfTooManyRangesIsLeftOut) {
+TEST(ExpectedData, TheShortestOfTooManyRangesOverflowsButNeitherTheFirstNorTheLast) {
   ExpectedData data;
   for (std::uint64_t i = 0; i <= expected_ranges_max; ++i) {
+    EXPECT_TRUE(data.take_overflow().empty());
     EXPECT_FALSE(data.is_incomplete());
-    data.add_range(i * unit, i * unit + (i == 3 ? 1 : 100));
+    data.add_range(i * unit, i * unit + (i % expected_ranges_max == 0 ? 1 : i == 3 ? 2 : 100));
   }
+  EXPECT_THAT(data.take_overflow().ranges(), ElementsAre(Range{3 * unit, 3 * unit + 2}));
   EXPECT_TRUE(data.is_incomplete());
   EXPECT_FALSE(data.covers(3 * unit, 3 * unit + 1));
   EXPECT_EQ(data.ranges().size(), expected_ranges_max);

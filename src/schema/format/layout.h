@@ -30,6 +30,9 @@ constexpr std::uint64_t slot_limit = 1ull << 32;
 // The number of a data segment consists of this bit, the number of the allocation group that handed
 // it out, and its running number there.
 constexpr std::uint64_t data_segment_bit = 1ull << 63;
+// No running number gets this high. A data segment's number with this bit is that of its length
+// table (disk/length_table.h), which the disk treats as another data segment.
+constexpr std::uint64_t length_table_bit = 1ull << 38;
 
 constexpr std::uint64_t log_segment(std::uint32_t slot) { return log_segment_base + slot; }
 constexpr std::uint64_t orphan_segment(std::uint32_t slot) { return orphan_segment_base + slot; }
@@ -44,6 +47,9 @@ constexpr bool is_access_segment(std::uint64_t segment) {
   return segment == access_segment || segment == spare_access_segment;
 }
 constexpr bool is_data_segment(std::uint64_t segment) { return (segment & data_segment_bit) != 0; }
+constexpr std::uint64_t length_table_of(std::uint64_t segment) {
+  return segment | length_table_bit;
+}
 constexpr bool holds_file_data(std::uint64_t segment) {
   return is_data_segment(segment) || segment == small_segment;
 }

@@ -50,6 +50,7 @@ foreach(program coherence/claims coherence/events coherence/names coherence/raci
     posix/posix posix/xattrs)
   add_on_a_pool(memstore ${program} PART pool SAMPLE)
 endforeach()
+add_on_a_pool(memstore crash/islands PART pool)
 add_on_a_pool(memstore crash/lost_files PART pool)
 add_on_a_pool(memstore commands/size PART pool)
 add_on_a_pool(memstore security/bounds PART pool)

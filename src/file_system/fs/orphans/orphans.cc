@@ -7,6 +7,7 @@
 #include "runtime/base/testing/fault.h"
 #include "runtime/base/testing/rare.h"
 #include "schema/format/log_record.h"
+#include "virtual_disk/disk/length_table.h"
 
 namespace plumeria::fs {
 namespace {
@@ -147,6 +148,12 @@ void Orphans::remove(Transaction& transaction, Orphan orphan) {
   free_places_.push_back(entry->second);
   places_.erase(entry);
   trees_of_.erase(orphan);
+}
+
+std::array<std::uint64_t, 2> Orphans::segments_of(const InodeView& inode, const File& file) {
+  const bool has_table = format::ExpectedData::of(inode).has_table();
+  return {inode.data_segment(),
+          has_table ? format::length_table_of(inode.data_segment()) : file.changes().segment};
 }
 
 void Orphans::let_go(Transaction& transaction, InodeNumber file, std::uint64_t segment) {
@@ -400,6 +407,10 @@ Task<Status> Orphans::discard_tail(Orphan tail) {
   // The file's last page stays as it is. To clear its rest would free nothing, and a copy of the
   // store would take that for a write (docs/design/snapshots.md).
   const disk::Address behind{segment, std::min(page_up(view.size()), disk::segment_limit)};
+  if (format::ExpectedData::of(view).has_table()) {
+    const disk::SegmentRange range{segment, behind.offset, disk::segment_limit};
+    CO_TRY_STATUS(co_await disk::withdraw_from_length_table(disk_, range, lease_.number()));
+  }
   CO_TRY_STATUS(co_await disk_.discard(behind, ~std::uint64_t{0} - behind.offset, lease_.number()));
   CO_TRY_STATUS(co_await disk_.flush_retained());
   note_discard();
@@ -620,7 +631,7 @@ Status Orphans::log_free(const BlockRef& block, const BlockRef& xattrs,
     TRY_STATUS(allocator_.free(transaction, alloc_groups, Unit::directory_block, view.xattr_block(),
                                xattrs->version() + 1));
   }
-  const std::uint64_t segments[] = {view.data_segment(), files_[inode].changes().segment};
+  const auto segments = segments_of(view, files_[inode]);
   const std::uint64_t generation = view.generation(), version = format::version_of(bytes) + 1;
   format::format_block(bytes, format::BlockType::inode, raw(inode), version);
   InodeEditor(bytes).generation(generation);

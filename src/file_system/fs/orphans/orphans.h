@@ -21,6 +21,7 @@
 
 #include <absl/container/btree_set.h>
 
+#include <array>
 #include <cstdint>
 #include <deque>
 #include <map>
@@ -82,6 +83,8 @@ class Orphans : private OrphansUses {
   // To be called in the transaction that takes the segment from the file. The segment's entry
   // replaces those that name it as pending, or name its tail.
   void let_go(Transaction& transaction, InodeNumber file, std::uint64_t segment);
+  // The segments that a file has: its data segment, logged or new, and its length table. 0: none.
+  static std::array<std::uint64_t, 2> segments_of(const InodeView& inode, const File& file);
 
   // To be called after the commit that put the inode into the list.
   void reclaim_when_unused(InodeNumber inode);

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <bit>
 
+#include "schema/format/expected_data.h"
 #include "schema/format/inode.h"
 
 namespace plumeria::fsck {
@@ -84,6 +85,9 @@ void AllocGroupCount::see_inode(BlockId id, ByteView block) {
   }
   if (inode.data_segment() != 0) {
     owned_segments_.insert(inode.data_segment());
+    if (format::ExpectedData::of(inode).has_table()) {
+      owned_segments_.insert(format::length_table_of(inode.data_segment()));
+    }
     see_segment(inode.data_segment());
   }
 }
@@ -94,6 +98,7 @@ void AllocGroupCount::see_free_directory_block(BlockId id, std::uint64_t version
 }
 
 void AllocGroupCount::see_segment(std::uint64_t segment) {
+  segment &= ~format::length_table_bit;
   Count& count = count_of(format::alloc_group_of_segment(segment));
   count.next_segment = std::max(count.next_segment, segment % format::segments_per_alloc_group + 1);
 }

@@ -171,7 +171,7 @@ Task<Status> TreeRepair::keep_data_of_lost_files() {
   CO_TRY(const auto segments,
          co_await parts_.reader.segments(format::data_segment_bit, ~std::uint64_t{0}));
   for (const std::uint64_t segment : segments) {
-    if (salvage_table.is_owned_segment(segment) ||
+    if (segment == format::length_table_of(segment) || salvage_table.is_owned_segment(segment) ||
         salvage_table.orphan_segments().contains(segment)) {
       continue;
     }

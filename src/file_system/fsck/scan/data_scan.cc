@@ -9,6 +9,7 @@
 #include "schema/format/expected_data.h"
 #include "schema/format/inode.h"
 #include "schema/format/layout.h"
+#include "virtual_disk/disk/length_table.h"
 
 namespace plumeria::fsck {
 namespace {
@@ -47,13 +48,35 @@ void DataScan::see(format::BlockId id, ByteView block, std::uint64_t from) {
   }
   const disk::Segment segment{inode.data_segment()};
   if (raw(segment) != 0) large_files_.push_back({segment, id.number, inode.size(), from});
+  if (!expected.has_table()) return expect(segment, expected);
+  with_tables_.emplace_back(disk::SegmentRange{segment, 0, inode.size()}, expected);
+  // A table that cannot be read makes the file's holes fail, so it is read as a part of the file.
+  large_files_.push_back({disk::Segment{format::length_table_of(raw(segment))}, id.number,
+                          format::length_table_size(inode.size()), from == 0 ? 0 : all});
+}
+
+void DataScan::expect(disk::Segment segment, const format::ExpectedData& expected) {
   for (const auto range : expected.ranges()) expected_.push_back({segment, range.begin, range.end});
 }
 
 // ---- Missing data ----
 
 Task<Status> DataScan::find_short_segments(StoreReader& reader) {
-  return side_by_side([this, &reader] { return check_expected(reader); });
+  const std::function<Task<Status>()> read = [this] { return read_tables(); };
+  const std::function<Task<Status>()> check = [this, &reader] { return check_expected(reader); };
+  CO_TRY_STATUS(co_await side_by_side(read));
+  co_return co_await side_by_side(check);
+}
+
+Task<Status> DataScan::read_tables() {
+  while (!with_tables_.empty()) {
+    const auto file = std::move(with_tables_.back());
+    with_tables_.pop_back();
+    const auto found = co_await disk::with_length_table(disk_, file.second, file.first);
+    if (!found && found.error().code != Errc::io) co_return fail(found.error());
+    expect(file.first.segment, found.value_or(file.second));
+  }
+  co_return Status();
 }
 
 // Checks the expected ranges until none is left. A directory store needs one check for each range,

@@ -27,6 +27,7 @@
 #include "file_system/fsck/scan/scrub_disk.h"
 #include "file_system/fsck/scan/store_reader.h"
 #include "schema/format/block.h"
+#include "schema/format/expected_data.h"
 
 namespace plumeria::fsck {
 
@@ -90,6 +91,8 @@ class DataScan {
   void report_progress() const;
   // Runs several calls of `work` concurrently. They take their tasks from a common list.
   Task<Status> side_by_side(std::function<Task<Status>()> work);
+  Task<Status> read_tables();
+  void expect(disk::Segment segment, const format::ExpectedData& expected);
   Task<Status> check_expected(StoreReader& reader);
   Task<Status> check_place(StoreReader& reader, disk::SegmentRange place);
   Task<Status> check_sentinels(StoreReader& reader, std::vector<SmallBlock> suspects);
@@ -104,7 +107,9 @@ class DataScan {
   std::vector<SmallBlock> small_blocks_;
   std::vector<LargeFile> large_files_;
   std::vector<disk::SegmentRange> expected_;  // the expected ranges that are still to be checked
-  std::vector<Read> reads_;                   // of read_all()
+  // The files that have a length table, whose ranges are not in `expected_` yet.
+  std::vector<std::pair<disk::SegmentRange, format::ExpectedData>> with_tables_;
+  std::vector<Read> reads_;  // of read_all()
   std::set<Read> in_flight_;
   std::vector<SmallBlock> suspects_;  // the blocks whose sentinel has been read as zero
   std::vector<disk::SegmentRange> missing_;

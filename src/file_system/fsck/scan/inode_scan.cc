@@ -272,7 +272,8 @@ void InodeScan::sort_segments() {
 
 void InodeScan::see_segment(std::uint64_t segment) {
   sort_segments();
-  if (std::ranges::binary_search(segments_, segment, {}, &Use::first)) return;
+  const std::uint64_t of_data = segment & ~format::length_table_bit;
+  if (std::ranges::binary_search(segments_, of_data, {}, &Use::first)) return;
   if (orphan_segments_.contains(segment)) return;
   findings_.leak(absl::StrCat(segment_name(segment), " holds data, but no file has it"));
 }

@@ -7,6 +7,7 @@
 #include "runtime/base/check.h"
 #include "runtime/base/testing/fault.h"
 #include "runtime/base/testing/rare.h"
+#include "virtual_disk/disk/length_table.h"
 #include "virtual_disk/disk/write_and_flush.h"
 
 namespace plumeria::fs {
@@ -310,10 +311,14 @@ Task<Status> DataWriter::clear_tail(File& file, BlockRef block, disk::Extent wri
   co_return Status();
 }
 
-Task<Status> DataWriter::discard_from(File& file, const BlockRef& block, std::uint64_t offset) {
+Task<Status> DataWriter::discard_from(File& file, BlockRef block, std::uint64_t offset) {
   const disk::Address from{disk::Segment{FileView(block.bytes(), file).segment()}, offset};
+  if (ExpectedData::of(InodeView(block.bytes())).has_table()) {
+    const disk::SegmentRange tail{from.segment, offset, disk::segment_limit};
+    CO_TRY_STATUS(co_await disk::withdraw_from_length_table(disk_, tail, lease_.number()));
+  }
   file.begin_unflushed_write();
-  return disk_.discard(from, ~std::uint64_t{0} - offset, lease_.number());
+  co_return co_await disk_.discard(from, ~std::uint64_t{0} - offset, lease_.number());
 }
 
 Task<Status> DataWriter::free_tail(File& file, BlockRef block) {
@@ -638,6 +643,7 @@ Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter wait
 
   ExpectedData expected = ExpectedData::of(view);
   ExpectedData postponed = co_await add_expected(file, block, plan, expected);
+  ExpectedData overflow = expectations_.take_overflow(expected);
   check_plan(file, block, plan);
   const LogPosition end = log_.end();
   if (plan.mode == WriteMode::overwrite) {
@@ -654,6 +660,13 @@ Task<Status> DataWriter::write_to_places(File& file, BlockRef block, Waiter wait
     // Data are normally flushed with the record that follows them, before the lock is released. But
     // there is no record if a change of attributes has logged the times already.
     CO_TRY_STATUS(co_await disk_.flush_retained());
+  }
+  if (!overflow.empty() && waiter == Waiter::none) {
+    file.growth_charged(view.size());
+    CO_TRY_STATUS(co_await expectations_.add_to_table(block, std::move(overflow)));
+  } else if (!overflow.empty()) {
+    postponed.add(overflow, view.size());
+    expectations_.finish_later(file.inode());
   }
   data_cache_.written_back(file, file.committed(*position));
   data_cache_.keep(file.inode(), plan.filled);  // The next append then need not read its page.

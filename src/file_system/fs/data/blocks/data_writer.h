@@ -151,7 +151,7 @@ class DataWriter : private DataWriterUses {
   struct Undo;
   struct Plan;
   Task<Status> log_tail(InodeNumber inode);
-  Task<Status> discard_from(File& file, const BlockRef& block, std::uint64_t offset);
+  Task<Status> discard_from(File& file, BlockRef block, std::uint64_t offset);
   // If all that the file has of its last page is dirty, adds zeros up to the end of that page, so
   // that a write replaces it whole. Returns whether it has added any.
   Task<bool> pad_last_page(File& file, BlockRef block);

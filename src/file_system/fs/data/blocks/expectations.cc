@@ -7,7 +7,9 @@
 #include "file_system/fs/data/file/data_cache.h"
 #include "file_system/fs/data/file/file_view.h"
 #include "runtime/base/coro/run_all.h"
+#include "runtime/base/log/log.h"
 #include "runtime/base/testing/rare.h"
+#include "virtual_disk/disk/length_table.h"
 
 namespace plumeria::fs {
 namespace {
@@ -19,6 +21,7 @@ using format::small_limit;
 constexpr std::size_t known_ends_max = 1u << 16;
 // What one call of complete() looks at: objects all at once, and extents one after the other.
 constexpr std::size_t objects_in_step_max = 64, extents_in_step_max = 4;
+constexpr Duration check_idle_max = 10s;
 constexpr disk::SnapshotId live = disk::SnapshotId::none;
 
 }  // namespace
@@ -50,6 +53,8 @@ ExpectedData Expectations::with_sent(const File& file, const BlockRef& block,
 
 Task<bool> Expectations::complete(ExpectedData& expected, BlockRef block, std::uint64_t size,
                                   bool is_dense) {
+  unfinished_.erase(number_of(block.bytes()));
+  if (expected.ranges().size() > format::expected_ranges_max) expected.set_incomplete(true);
   if (!expected.is_incomplete()) co_return false;
   const ExpectedData before = expected;
   const File& file = files_[number_of(block.bytes())];
@@ -67,6 +72,27 @@ Task<bool> Expectations::complete(ExpectedData& expected, BlockRef block, std::u
   const bool has_found = expected != before;
   expected.set_incomplete(!found || (raw(segment) != 0 && !expected.covers(0, size)));
   co_return has_found;
+}
+
+// A mount of 1.3 would punch holes without withdrawing from the table.
+ExpectedData Expectations::take_overflow(ExpectedData& expected) const {
+  ExpectedData overflow = expected.take_overflow();
+  if (overflow.empty() || clerk_.store_release() < ReleaseNumber::v1_4) return {};
+  expected.set_has_table();
+  return overflow;
+}
+
+Task<Status> Expectations::add_to_table(BlockRef block, ExpectedData overflow) {
+  rarely<"fs: ranges go into a length table">();
+  const InodeView view(block.bytes());
+  CO_TRY_STATUS(co_await log_.sync_all());
+  const Status added = co_await disk::add_to_length_table(
+      executor_, disk_, disk::Segment{view.data_segment()}, std::move(overflow), lease_.number());
+  if (!added) {
+    log_warning(absl::StrCat("a loss of the new data of inode ", view.number(),
+                             " might go unnoticed: ", added.error().message()));
+  }
+  co_return co_await disk_.flush_retained();
 }
 
 Task<Status> Expectations::find_sentinels(ExpectedData& expected, BlockRef block,
@@ -179,6 +205,11 @@ Task<Status> Expectations::withdraw_for_hole(EditableInode inode, std::uint64_t 
   if (first < last) {
     unlogged.punch(first, last);
     logged.punch(first, last);
+    if (logged.has_table()) {
+      const disk::SegmentRange hole{disk::Segment{view.data_segment()}, first, last};
+      CO_TRY_STATUS(co_await disk::withdraw_from_length_table(disk_, hole, lease_.number()));
+    }
+    unlogged.add(take_overflow(logged), view.size());
   }
   file->expect(std::move(unlogged));
   // An earlier record may have dropped a range from the inode to make room for a longer one. Until
@@ -212,13 +243,25 @@ void Expectations::raise_known_end(const InodeView& inode, std::uint64_t place, 
   if (known_ends_.size() >= known_ends_max) known_ends_.clear();
   std::uint64_t& known = known_ends_[Place(inode.number(), inode.generation(), place)];
   known = std::max(known, end);
+  busy_.insert(inode.number());
+}
+
+void Expectations::forget_checks_of_idle_files(TimePoint now) {
+  if (now - busy_since_ < check_idle_max) return;
+  busy_since_ = now;
+  absl::erase_if(known_ends_,
+                 [this](const auto& one) { return !busy_.contains(std::get<0>(one.first)); });
+  busy_.clear();
 }
 
 bool Expectations::may_lengthen(const InodeView& inode, std::uint64_t offset) const {
   if (inode.data_segment() == 0) return false;
   const ExpectedData::Range place = place_around(offset);
   const std::uint64_t known = known_end(inode, place.begin);
-  return offset > known && ExpectedData::of(inode).end_within(place.begin, place.end) > known;
+  if (offset <= known) return false;
+  const ExpectedData expected = ExpectedData::of(inode);
+  return expected.end_within(place.begin, place.end) > known ||
+         (expected.has_table() && known < inode.size());
 }
 
 // Returns the offset of a sentinel that has to be checked before [begin, end) is changed. That is a
@@ -265,8 +308,19 @@ Task<Status> Expectations::check_length(BlockRef block, std::uint64_t offset) {
   const InodeView view(block.bytes());
   if (!may_lengthen(view, offset)) co_return Status();
   const ExpectedData::Range place = place_around(offset);
-  const std::uint64_t end = ExpectedData::of(view).end_within(place.begin, place.end);
-  const disk::Address last{disk::Segment{view.data_segment()}, end - 1};
+  const disk::Segment segment{view.data_segment()};
+  const ExpectedData logged = ExpectedData::of(view);
+  const disk::SegmentRange rest{segment, logged.end_within(place.begin, place.end),
+                                std::min(place.end, view.size())};
+  Result<ExpectedData> expected = logged;
+  if (rest.offset < rest.end) expected = co_await disk::with_length_table(disk_, logged, rest);
+  if (!expected) co_return fail(expected.error());
+  const std::uint64_t end = expected->end_within(place.begin, place.end);
+  if (end == place.begin) {
+    raise_known_end(view, place.begin, place.end);
+    co_return Status();
+  }
+  const disk::Address last{segment, end - 1};
   const Result<Bytes> byte = co_await disk_.read_stored(live, last, 1);
   // Errc::io means that the page exists but is unreadable. The host file or object is then long
   // enough, and the bad page must not stop writes to other pages.

@@ -4,7 +4,8 @@
 // That makes three tasks:
 //
 //   1. Adding. When a file is committed, its inode gets evidence for the data that are known to be
-//      durable. The evidence goes into the commit's own log record.
+//      durable. The evidence goes into the commit's own log record. Ranges for which the inode has
+//      no room go into the file's length table (disk/length_table.h), in the background.
 //   2. Withdrawing. A punched hole can shorten an object, and a write can put a zero on a sentinel.
 //      Before such a call changes the disk, it removes the evidence from the inode and syncs the
 //      log. Otherwise a crash could leave an inode that reports a loss where there is none.
@@ -21,6 +22,7 @@
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
+#include <absl/container/flat_hash_set.h>
 
 #include <set>
 #include <tuple>
@@ -39,6 +41,8 @@ struct ExpectationsUses {
   disk::VirtualDisk& disk_;
   wal::Log& log_;
   cache::BlockCache& cache_;
+  clerk::Clerk& clerk_;
+  Lease& lease_;
   FileTable& files_;
 };
 
@@ -62,6 +66,15 @@ class Expectations : private ExpectationsUses {
   // Returns the files for which complete() should be called again, and forgets them.
   std::set<InodeNumber> take_unfinished() { return std::exchange(unfinished_, {}); }
   bool take_unfinished(InodeNumber inode) { return unfinished_.erase(inode) > 0; }
+
+  // Takes from `expected`, which is about to be logged, the ranges that do not fit into the inode.
+  // The caller passes them to add_to_table() after the record, or else leaves them in the file's
+  // changes and calls finish_later(). Returns none while the store's release has no tables.
+  ExpectedData take_overflow(ExpectedData& expected) const;
+  // Syncs the log, and then durably adds the ranges to the table. A disk that refuses them only
+  // costs their evidence.
+  Task<Status> add_to_table(BlockRef block, ExpectedData overflow);
+  void finish_later(InodeNumber inode) { unfinished_.insert(inode); }
 
   // is_contradicted() tells whether writing `data` at `offset` would set a sentinel to zero. The
   // writer must then first call withdraw_for_write(), which durably withdraws those sentinels. That
@@ -90,6 +103,10 @@ class Expectations : private ExpectationsUses {
   // To be called for each write that is accepted. It remembers how far this mount has written, so
   // that a write which continues from there needs no check.
   void note_write(const BlockRef& block, std::uint64_t offset, std::uint64_t length);
+  // Data can be lost after a check. So these two have the next write checked again: of all files,
+  // or of those that were not written for a while.
+  void forget_checks() { known_ends_.clear(); }
+  void forget_checks_of_idle_files(TimePoint now);
 
  private:
   // Identifies a host file or object by the inode's number, its generation, and the offset in the
@@ -111,8 +128,10 @@ class Expectations : private ExpectationsUses {
 
   // For each place, the offset up to which it needs no check, because a check has found it intact
   // or this mount has written up to there. A small block has an entry once its sentinel has been
-  // checked. Forgetting an entry only costs another check. Never iterated.
+  // checked. Forgetting an entry only costs another check.
   absl::flat_hash_map<Place, std::uint64_t> known_ends_;
+  absl::flat_hash_set<std::uint64_t> busy_;  // the inodes written or checked since `busy_since_`
+  TimePoint busy_since_{};
   std::set<InodeNumber> unfinished_;
 };
 

@@ -4,6 +4,7 @@
 
 #include "file_system/fs/data/blocks/refusals.h"
 #include "runtime/base/testing/rare.h"
+#include "virtual_disk/disk/length_table.h"
 
 namespace plumeria::fs {
 namespace {
@@ -110,7 +111,7 @@ Task<Status> Extents::shrink(File& file, BlockRef block, std::uint64_t size) {
   InodeEditor editor(bytes);
   const std::uint64_t old_size = view.size();
   const bool was_sparse = FileView(bytes, file).is_logged_sparse();
-  const std::uint64_t segments[] = {view.data_segment(), file.changes().segment};
+  const auto segments = Orphans::segments_of(view, file);
   ExpectedData expected = ExpectedData::of(view);
   expected.cut(size);
   CO_TRY_STATUS(free_pages(transaction, editor, freed, alloc_groups));
@@ -299,7 +300,17 @@ Task<Result<std::uint64_t>> Extents::seek_data(InodeNumber inode, std::uint64_t 
   const std::uint64_t size = files_.view(block.bytes()).size();
   if (offset >= size) co_return fail(Errc::no_device);
   for (std::uint64_t at = offset; at < size;) {
-    CO_TRY(const auto run, co_await next_run(block, at));
+    CO_TRY(auto run, co_await next_run(block, at));
+    // Lost data must not pass for a hole, or a program that skips holes would copy zeros.
+    const InodeView view(block.bytes());
+    disk::SegmentRange gap{disk::Segment{view.data_segment()}, at, view.size()};
+    if (run) gap.end = std::min(gap.end, run->offset);
+    if (hole) gap.end = std::min(gap.end, format::unit_start(at) + format::expected_unit);
+    if (view.data_segment() != 0 && gap.offset < gap.end) {
+      CO_TRY(const auto lost, co_await disk::find_lost_bytes(disk_, ExpectedData::of(view), gap));
+      CO_TRY_STATUS(co_await cache_.confirm_lease());
+      if (lost) run = lost;
+    }
     if (!hole) {
       if (!run || run->offset >= size) co_return fail(Errc::no_device);
       co_return run->offset;

@@ -40,6 +40,7 @@ Task<void> WriteBack::write_overdue(InodeNumber inode) {
 }
 
 bool WriteBack::complete_expected_data() {
+  expectations_.forget_checks_of_idle_files(world_.clock.now());
   for (const InodeNumber inode : expectations_.take_unfinished()) {
     ++completing_;
     tasks_.spawn(complete_expected_data(inode));
@@ -100,6 +101,7 @@ Task<Status> WriteBack::make_durable() {
 }
 
 Task<Status> WriteBack::sync_everything() {
+  expectations_.forget_checks();
   const std::uint64_t reported =
       lost_data_.losses_synced();  // Calls that overlap all report a loss.
   // Even a sync of an unchanged log would queue behind a write to a disk that is away.

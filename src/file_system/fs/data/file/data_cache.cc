@@ -9,6 +9,7 @@
 #include "lock_service/clerk/ranges/ranges.h"
 #include "runtime/base/buffer_pool.h"
 #include "runtime/base/testing/rare.h"
+#include "virtual_disk/disk/length_table.h"
 
 namespace plumeria::fs {
 namespace {
@@ -21,6 +22,19 @@ constexpr std::uint64_t read_window_min = 4u << 20, read_window_max = 16u << 20;
 constexpr std::uint64_t large_page_read = 512u << 10;
 // A read or write of so many bytes counts as a part of a stream.
 constexpr std::uint64_t streamed_min = 128u << 10;
+
+// Whether `bytes`, read at `offset` of a segment, may have zeros in place of bytes that the disk
+// lacks. Those reach to the end of the unit, or in a snapshot to a page of which it has a copy.
+bool may_be_padded(std::uint64_t offset, ByteView bytes) {
+  while (!bytes.empty()) {
+    const ByteView page = bytes.first(std::min(bytes.size(), page_up(offset + 1) - offset));
+    offset += page.size();
+    bytes = bytes.subspan(page.size());
+    const bool is_last = bytes.empty() || offset % format::expected_unit == 0;
+    if (all_zero(is_last ? page.last(1) : page)) return true;
+  }
+  return false;
+}
 
 }  // namespace
 
@@ -247,7 +261,19 @@ Task<Result<Bytes>> DataCache::read_disk(BlockRef block, FileRange range, Destin
 }
 
 Task<Result<Bytes>> DataCache::read_places(FileRange range, Places places) {
+  std::vector<Part> unlisted;
+  if (places.expected.may_have_more()) unlisted = places.parts;
   CO_TRY(Bytes bytes, co_await read_parts(range, std::move(places.parts)));
+  for (const Part& part : unlisted) {
+    const ByteView read = ByteView(bytes).subspan(part.offset - range.begin, part.length);
+    if (part.is_expected || !format::is_data_segment(raw(part.from.segment)) ||
+        !may_be_padded(part.offset, read)) {
+      continue;
+    }
+    const disk::SegmentRange where{part.from.segment, part.offset, part.offset + part.length};
+    CO_TRY(const auto gone, co_await disk::find_lost_bytes(disk_, places.expected, where));
+    if (gone) co_return missing_data(range.file, gone->offset);
+  }
   const std::optional<std::uint64_t> lost = places.expected.find_lost_page(range.begin, bytes);
   if (lost) co_return missing_data(range.file, *lost);
   co_return bytes;

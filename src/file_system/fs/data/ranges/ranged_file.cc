@@ -229,8 +229,8 @@ Task<Status> RangedFile::log_attributes(File& file, std::optional<std::uint64_t>
   }
   CO_TRY(wal::Reservation reservation,
          co_await log_.reserve(operation_log_bytes, /*for_revoke=*/true));
-  CO_TRY(const Pin pin, co_await clerk_.acquire(attribute_lock(number_), Mode::exclusive));
-  const Status logged = co_await log_locked(file, new_size, space, mark, fresh, &reservation);
+  CO_TRY(Pin pin, co_await clerk_.acquire(attribute_lock(number_), Mode::exclusive));
+  const Status logged = co_await log_locked(file, new_size, space, mark, &fresh, &reservation);
   reservation = {};
   // The next holder of either lock reads the block from its place. Its write syncs the log.
   while (cache_.is_dirty(inode_lock(number_))) {
@@ -242,12 +242,15 @@ Task<Status> RangedFile::log_attributes(File& file, std::optional<std::uint64_t>
     co_await sleep_for(world_, 1s);
   }
   evict_inode();
-  co_return logged;
+  pin.drop();  // The other writers need not wait for the table.
+  if (!logged || fresh.empty()) co_return logged;
+  co_return co_await expectations_.add_to_table(inode_, std::move(fresh));
 }
 
+// Leaves in `fresh` the ranges for which the inode has no room.
 Task<Status> RangedFile::log_locked(File& file, std::optional<std::uint64_t> new_size,
                                     std::optional<std::uint64_t> measured, Mark mark,
-                                    const ExpectedData& fresh, wal::Reservation* reservation) {
+                                    ExpectedData* fresh, wal::Reservation* reservation) {
   CO_TRY(const BlockRef block, co_await inodes_.read(number_));
   adopt(block);
   const InodeView view(block.bytes());
@@ -261,11 +264,12 @@ Task<Status> RangedFile::log_locked(File& file, std::optional<std::uint64_t> new
   if (!measured) rarely<"fs: a writer leaves the measurement of space to the next one">();
   const std::uint64_t space = std::max(measured.value_or(0), view.segment_bytes());
   ExpectedData expected = ExpectedData::of(view);
-  expected.add(fresh, logged_size);
+  expected.add(*fresh, logged_size);
   const bool has_found = co_await expectations_.complete(
       expected, block, logged_size, DataWriter::is_dense(block, logged_size, space));
   // What complete() has found may include writes of other mounts that are not durable yet.
   if (has_found) CO_TRY_STATUS(co_await disk_.flush());
+  *fresh = expectations_.take_overflow(expected);
   Transaction transaction(cache_);
   const MutableByteView bytes = transaction.edit(block);
   if (mark == Mark::set && !file.is_marked()) count_refusal(bytes, file.refusal()->why.code);

@@ -120,8 +120,8 @@ class RangedFile : private RangedFileUses {
   Task<Status> log_attributes(File& file, std::optional<std::uint64_t> new_size, Mark mark,
                               ExpectedData fresh);
   Task<Status> log_locked(File& file, std::optional<std::uint64_t> new_size,
-                          std::optional<std::uint64_t> measured, Mark mark,
-                          const ExpectedData& fresh, wal::Reservation* reservation);
+                          std::optional<std::uint64_t> measured, Mark mark, ExpectedData* fresh,
+                          wal::Reservation* reservation);
   void evict_inode();
 
   const InodeNumber number_;
