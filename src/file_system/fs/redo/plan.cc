@@ -49,12 +49,10 @@ std::optional<Step::Verdict> judge(const JournalEntry& entry, Histories& files) 
   if (!file.exists && is_nameless && (!entry.is_of_names() || entry.kind == CallKind::link)) {
     return lost;
   }
-  if (entry.kind == CallKind::barrier) return file.has_gap ? std::optional(conflict) : std::nullopt;
+  if (entry.kind == CallKind::barrier) return file.has_gap ? std::optional(stop) : std::nullopt;
   if (file.has_gap && !entry.is_of_names()) return lost;
   // A name would make the file look complete.
-  if (file.has_gap && (entry.kind == CallKind::link || entry.kind == CallKind::rename)) {
-    return conflict;
-  }
+  if (file.has_gap && (entry.kind == CallKind::link || entry.kind == CallKind::rename)) return stop;
   for (const InodeState& state : entry.inodes) {
     History& one = files[id_of(state)];
     if (state.is_new) one.exists = one.is_own = true;
@@ -71,13 +69,17 @@ std::vector<Step> plan_redo(std::span<const JournalEntry> entries, const Version
   Histories files;
   const std::size_t logged = compare(entries, stored, files);
   std::vector<Step> steps;
+  bool is_behind_barrier = false;
   for (std::size_t i = 0; i < entries.size(); ++i) {
     const JournalEntry& entry = entries[i];
     if (entry.is_durable || (i < logged && !entry.is_of_data())) continue;
-    const std::optional<Step::Verdict> verdict = judge(entry, files);
-    if (!verdict) continue;
-    const bool is_locked_out = *verdict == redo && has_lost_lock(entry, locks_taken);
-    steps.push_back({&entry, is_locked_out ? conflict : *verdict});
+    std::optional<Step::Verdict> verdict = judge(entry, files);
+    if (entry.kind == CallKind::barrier) is_behind_barrier |= verdict == stop;
+    if (!verdict || entry.kind == CallKind::barrier) continue;
+    if (verdict == redo && is_behind_barrier) verdict = stop;
+    if ((verdict == redo || verdict == stop) && has_lost_lock(entry, locks_taken))
+      verdict = conflict;
+    steps.push_back({&entry, *verdict});
   }
   return steps;
 }

@@ -26,6 +26,7 @@ struct Step {
     redo,
     changed,   // a write that has travelled to a mount which has changed the file, or to nobody
     conflict,  // Neither this call nor a later one may be made.
+    stop,      // Likewise, because it may rely on a lost gap. All earlier calls may be made.
     lost,      // The file has a gap, or was freed without a name. That concerns no other file.
   };
   const JournalEntry* entry = nullptr;

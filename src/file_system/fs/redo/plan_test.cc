@@ -29,6 +29,7 @@ TEST(PlanTest, EachCallGetsItsVerdict) {
       synced{.kind = write, .inodes = {state(file, 2, 3)}, .is_durable = true},
       travelled{.kind = write, .inodes = {state(file, 2, 3)}, .has_travelled = true},
       locked{.kind = write, .lock_mark = 7, .inodes = {state(file, 2, 3)}},
+      relocked{.kind = attributes, .lock_mark = 7, .inodes = {state(directory, 2, 3)}},
       not_copied{.kind = gap, .inodes = {state(file, 3, 4)}},
       closed{.kind = barrier, .inodes = {{file.first, file.second}}},
       chmodded{.kind = attributes, .inodes = {state(file, 4, 5)}},
@@ -42,7 +43,7 @@ TEST(PlanTest, EachCallGetsItsVerdict) {
     const char* name;
     std::vector<JournalEntry> calls;
     Versions stored;
-    std::string verdicts;  // r: redo, ?: changed, c: conflict, l: lost, -: no step
+    std::string verdicts;  // r: redo, ?: changed, c: conflict, s: stop, l: lost, -: no step
     std::uint64_t locks_taken = 0;
   } rows[] = {
       {"nothing is durable", {made, written, done}, before, "rrr"},
@@ -60,14 +61,16 @@ TEST(PlanTest, EachCallGetsItsVerdict) {
       {"an earlier lock was taken", {locked}, after_make, "r", 6},
       {"its lock was taken", {locked, done}, after_make, "cr", 7},
       {"a gap costs only its file", {written, not_copied, chmodded, done}, after_make, "rllr"},
-      {"unless that was closed", {written, not_copied, closed}, after_make, "rlc"},
-      {"or has got a name", {written, not_copied, linked}, after_make, "rlc"},
+      {"unless that was closed", {written, not_copied, closed, done}, after_make, "rl-s"},
+      {"or has got a name", {written, not_copied, linked}, after_make, "rls"},
+      {"a close costs no earlier call", {locked, not_copied, closed}, after_make, "rl-"},
+      {"a lost lock counts behind it", {not_copied, closed, relocked}, after_make, "l-c", 7},
       {"a barrier without a gap", {closed, done}, after_make, "-r"},
   };
   for (const auto& row : rows) {
     std::string verdicts(row.calls.size(), '-');
     for (const Step& step : plan_redo(row.calls, row.stored, row.locks_taken)) {
-      verdicts[step.entry - row.calls.data()] = "r?cl"[static_cast<int>(step.verdict)];
+      verdicts[step.entry - row.calls.data()] = "r?csl"[static_cast<int>(step.verdict)];
     }
     EXPECT_EQ(verdicts, row.verdicts) << row.name;
   }

@@ -105,6 +105,8 @@ Task<Result<std::vector<LostCall>>> Redo::run(Journal& journal, std::string host
     const auto copy = saved.find(id_of(step.entry->file()));
     std::string why = step.verdict == Step::Verdict::lost
                           ? "it was open, and had no name, or more new bytes than the journal keeps"
+                      : step.verdict == stop
+                          ? "it follows the close of a file whose new bytes are lost"
                           : "this call or an earlier one conflicts with the store";
     calls.push_back(lost_call(*step.entry, std::move(why)));
     if (copy != saved.end()) calls.back().saved_as = copy->second;
@@ -177,10 +179,12 @@ Task<Result<bool>> Redo::is_in_store(const JournalEntry& write) {
   co_return bytes&& std::ranges::equal(*bytes, write.data.view());
 }
 
-// Returns how many steps precede the first conflict.
+// Returns how many steps precede the first conflict or stop.
 Task<Result<std::size_t>> Redo::make_calls(std::span<const Step> steps) {
-  const auto first_conflict = std::ranges::find(steps, conflict, &Step::verdict);
-  const std::size_t end = start_of_section(steps, first_conflict - steps.begin());
+  const auto first = [steps](Step::Verdict verdict) -> std::size_t {
+    return std::ranges::find(steps, verdict, &Step::verdict) - steps.begin();
+  };
+  const std::size_t end = std::min(start_of_section(steps, first(conflict)), first(stop));
   absl::flat_hash_map<FileId, const JournalEntry*> last_of_data;
   absl::flat_hash_map<FileId, std::size_t> last_step;
   absl::flat_hash_map<FileId, HandleId> nameless;
