@@ -60,7 +60,8 @@ bool limits_differ(ByteView before, ByteView after) {
 Task<Result<bool>> is_change_of_files(Image& base, Image& present, Change change) {
   const std::uint64_t segment = raw(change.range.segment);
   if (segment == format::small_segment || format::is_data_segment(segment)) {
-    co_return !change.data.empty();
+    // Discarding a tail lowers an entry of the file's length table.
+    co_return !change.data.empty() && segment != format::length_table_of(segment);
   }
   const bool is_of_accounts = segment == format::account_segment;
   if (segment != format::inode_segment && !is_of_accounts) co_return false;

@@ -122,6 +122,7 @@ Task<Result<bool>> Redaction::Groups::is_free(format::Unit unit, std::uint64_t n
 }
 
 Task<Result<bool>> Redaction::Groups::is_future(std::uint64_t segment) {
+  segment &= ~format::length_table_bit;
   CO_TRY(const ByteView block, co_await sound_block(format::alloc_group_of_segment(segment)));
   co_return !block.empty() &&
       segment % format::segments_per_alloc_group >= format::AllocGroupView(block).next_segment();
