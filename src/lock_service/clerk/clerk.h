@@ -98,6 +98,8 @@ class RevokeHandler {
   virtual bool may_take(LockName name) = 0;
   // The server allows no more locks, so the open locks of this inode should go. Must not wait.
   virtual void forget_if_unused(LockName /*inode*/) {}
+  // Whether calls may fail at that bound now. Otherwise they wait until there is room.
+  virtual bool can_bear_refusals() const { return true; }
 
   // The lease could not be renewed. Invalidate the kernel's caches before `deadline`. In a process
   // that was stopped, the deadline may have passed already.

@@ -173,6 +173,10 @@ struct Mount::State : clerk::RevokeHandler {
   Task<void> prepare_release(lock::LockName name, lock::Mode keep) override;
   void revoke_ended(lock::LockName name, lock::Mode keep) override;
   bool may_take(lock::LockName name) override;
+  // A redo or a reclaim would take a refusal for a loss.
+  bool can_bear_refusals() const override {
+    return phase == Phase::serving && !proxy.is_reclaiming();
+  }
   void forget_if_unused(lock::LockName inode) override {
     kernel.prune_unused(fs::InodeNumber{inode.number});
   }

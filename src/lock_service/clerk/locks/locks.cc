@@ -179,6 +179,7 @@ void Locks::refused(const lock::Refused& refused) {
 }
 
 void Locks::exceeded(const lock::Exceeded& item) {
+  if (!handler_->can_bear_refusals()) return;
   why_exceeded_ = item.why;
   core_.exceeded(now(), item.request.name, effects_);
   process();

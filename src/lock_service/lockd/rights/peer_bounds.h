@@ -46,7 +46,7 @@ class PeerBounds {
   // The most byte ranges and waiting requests that one lock may have, of all peers together, before
   // further requests for ranges are refused. Some operations on a lock take time quadratic in this
   // number.
-  static constexpr std::size_t ranges_max = 1024, ranges_max_for_writer = 1u << 16;
+  static constexpr std::size_t ranges_max = 1024, ranges_max_for_writer = 1u << 14;
   // The most bytes that the long names of a machine's program locks may take. Beyond that the names
   // are dropped. The locks still work, but are listed by their numbers.
   static constexpr std::uint64_t name_bytes_of_writer_max = 256u << 20, name_bytes_max = 16u << 20;
