@@ -223,7 +223,9 @@ class LoneStore {
     };
     const backup::ChangeConsumer add_data = [&add](std::vector<backup::Change> changes) {
       for (const auto& [range, data] : changes) {
-        if (format::holds_file_data(raw(range.segment))) add(data.view());
+        const std::uint64_t segment = raw(range.segment);
+        const bool is_table = segment == format::length_table_of(segment);
+        if (format::holds_file_data(segment) && !is_table) add(data.view());
       }
       return Task<Status>::ready();
     };

@@ -79,8 +79,10 @@ void redact_inode(MutableByteView block) {
   if (inode.is_directory() && inode.directory_levels() == 0) {
     format::compact_entries(editor.inline_area());
   } else if (inode.links() == 0) {
+    format::ExpectedData nothing;
+    if (format::ExpectedData::of(inode).has_table()) nothing.set_has_table();
     std::ranges::fill(editor.inline_area(), std::byte{0});
-    if (inode.is_regular()) format::ExpectedData().store(block);
+    if (inode.is_regular()) nothing.store(block);
     if (inode.is_symlink()) editor.size(inode.inline_length());  // The rest was an attribute.
   }
 }
