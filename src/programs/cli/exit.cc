@@ -41,7 +41,12 @@ void complain(std::string_view text) {
 }
 
 Exit complain(const Error& error) {
-  // A mount lists lost files one to a line, and has escaped their names already.
+  complain(error.message());
+  return exit_of(error);
+}
+
+Exit complain_of_losses(const Error& error) {
+  if (error.code != Errc::io) return complain(error);
   constexpr std::string_view heading = mount::UnacknowledgedLosses::list_heading;
   const std::string text = error.message();
   const std::size_t found = text.find(std::string(heading) + "\n");

@@ -30,6 +30,9 @@ std::string exit_codes();
 void complain(std::string_view text);
 // Prints the error as complain() does, and returns its exit code.
 Exit complain(const Error& error);
+// Like complain(), for an error that may end with a mount's list of lost files. That has a name on
+// each line, which is escaped already.
+Exit complain_of_losses(const Error& error);
 
 // Prints `text`, and refers to the help of `called`, such as "plumeria lock".
 Exit wrong_usage(const std::string& text, const std::string& called);

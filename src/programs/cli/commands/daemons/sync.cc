@@ -7,8 +7,8 @@ namespace plumeria::cli {
 namespace {
 
 Result<Exit> run_sync(std::string& path, Invocation&) {
-  TRY_STATUS(access::sync_mount_of(path));
-  return Exit::ok;
+  const Status synced = access::sync_mount_of(path);
+  return synced ? Exit::ok : complain_of_losses(synced.error());
 }
 
 }  // namespace

@@ -11,8 +11,9 @@ struct UmountArguments : access::UnmountOptions {
 };
 
 Result<Exit> run_umount(UmountArguments& arguments, Invocation& invocation) {
-  TRY_STATUS(access::unmount_and_wait(arguments.directory, arguments, invocation.context.tell));
-  return Exit::ok;
+  const Status done =
+      access::unmount_and_wait(arguments.directory, arguments, invocation.context.tell);
+  return done ? Exit::ok : complain_of_losses(done.error());
 }
 
 }  // namespace
