@@ -10,8 +10,8 @@ namespace plumeria::admin {
 namespace {
 
 constexpr Duration shutdown_timeout = 2s;
-// The most unanswered questions that a principal without the right to write may have.
-constexpr std::size_t open_questions_max = 64;
+// The most unanswered questions that a principal may have, without and with the right to write.
+constexpr std::size_t open_questions_max = 64, open_questions_of_writer_max = 4096;
 constexpr std::size_t question_max = 1000;  // bytes; no valid question is longer
 
 }  // namespace
@@ -39,12 +39,13 @@ void Server::receive(net::PeerId from, ByteView message) {
                  {.id = asked.id,
                   .denied = "this lock server does not know yet which certificates are revoked; "
                             "it answers when it has reached its server"});
-  } else if (!asker.may(Right::write) && open_[asker.principal] >= open_questions_max) {
+  } else if (open_[asker.principal] >=
+             (asker.may(Right::write) ? open_questions_of_writer_max : open_questions_max)) {
     send_message(transport_, from, {.id = asked.id, .denied = "too many questions at once"});
   } else if (known != known_.end()) {
     tasks_.spawn(reply(from, known->second, text, asked.id.value_or(0)));
   } else if (asked.ask == AskEnd::kind.name) {
-    waiting_for_end_.push_back(from);
+    if (!std::ranges::contains(waiting_for_end_, from)) waiting_for_end_.push_back(from);
     send_message(transport_, from, {}, body_of(AskEnd::Answer{.is_waiting = true}));
   } else {
     transport_.disconnect(from, "an unknown question on the admin channel");
