@@ -81,9 +81,12 @@ class State(dict[int, Node]):
         return self[number].permits(wanted) and all(
             self[one].permits(SEARCH) for one in self.above(number))
 
-    def successor(self, old: Node) -> int | None:
-        return next((number for number, node in self.items()
-                     if (node.parent, node.name) == (old.parent, old.name)), None)
+    def in_place_of(self, then: "State", number: int) -> int | None:
+        """The node itself, or the one that has its name if it has been removed."""
+        if number in self:
+            return number
+        place = self.in_place_of(then, then[number].parent), then[number].name
+        return next((one for one, node in self.items() if (node.parent, node.name) == place), None)
 
 
 def verdict(then: State, now: State, number: int, look: str) -> bool | None:
@@ -100,14 +103,14 @@ def verdict(then: State, now: State, number: int, look: str) -> bool | None:
         is_open = now.grants(number, wanted)
     else:
         is_open = now.grants(next(one for one in way if one in now), SEARCH)
-        if (successor := now.successor(then[number])) is not None:
-            is_open = is_open and now[successor].permits(wanted)
+        if (successor := now.in_place_of(then, number)) is not None:
+            is_open = is_open and now.grants(successor, wanted)
     if not is_open:
         return False
     has_left = number in now and now[number].parent != then[number].parent
     if has_left and then[number].kind != "directory":
         return None
-    if any(one not in now and now.successor(then[one]) is not None for one in way):
+    if any(one not in now and now.in_place_of(then, one) is not None for one in way):
         return None
     return all(now.grants(one, SEARCH) for one in way[1:] if one in now) or None
 
@@ -214,12 +217,17 @@ class MarkedTree:
         self.relocate(number, private)
 
     def replace(self) -> None:
-        old = self.now[number := self.pick("file")]
-        os.unlink(self.at(number))
-        del self.now[number]
-        number = next(self.numbers)
-        self.now[number] = Node("file", old.parent, old.name, self.rng.choice((0o600, 0o644)))
-        self.make(number)
+        """Makes a file or a tree anew under its names, and closes some of it."""
+        top = self.pick("directory", "file")
+        before = self.snapshot()
+        self.remove_tree(top)
+        pending = [(top, before[top].parent)]
+        for old, parent in pending:
+            kind, number = before[old].kind, next(self.numbers)
+            mode = 0o777 if kind == "link" else self.rng.choice((0o700, 0o755, 0o755))
+            self.now[number] = Node(kind, parent, before[old].name, mode)
+            self.make(number)
+            pending += [(child, number) for child in before.children(old)]
 
     def cut(self) -> None:
         node = self.now[number := self.pick("file")]
@@ -238,7 +246,9 @@ class MarkedTree:
         os.setxattr(self.at(number), XATTR, node.note)
 
     def remove(self) -> None:
-        number = self.pick("directory", "file", "link")
+        self.remove_tree(self.pick("directory", "file", "link"))
+
+    def remove_tree(self, number: int) -> None:
         (shutil.rmtree if self.now[number].kind == "directory" else os.unlink)(self.at(number))
         for one in [one for one in self.now if number in (one, *self.now.above(one))]:
             del self.now[one]
@@ -256,8 +266,8 @@ class MarkedTree:
     def change(self) -> None:
         """Makes changes of every kind, in a random order."""
         changes = [*6 * [self.create], *3 * [self.chmod], *2 * [self.set_acl, self.chown, self.cut],
-                   self.rename, self.move, self.hide, self.replace, self.append, self.change_note,
-                   self.remove, self.remove_while_open]
+                   self.rename, self.move, self.hide, self.replace, self.replace, self.append,
+                   self.change_note, self.remove, self.remove_while_open]
         self.close()
         for one in self.rng.sample(changes, len(changes)):
             one()

@@ -14,6 +14,9 @@
 namespace plumeria::fuse {
 namespace {
 
+// A check is repeated if a live file was removed during it. A deleted snapshot fails alike.
+constexpr int live_checks_max = 8;
+
 bool needs_live_permissions(const Request& request) {
   constexpr std::uint32_t opcodes[] = {FUSE_LOOKUP, FUSE_OPEN, FUSE_OPENDIR, FUSE_GETXATTR};
   return is_in_snapshots(request.inode) && request.inode != snapdir::snapshot_directory &&
@@ -125,7 +128,12 @@ Task<void> Dispatcher::handle_if_permitted(Request request, Bytes bytes) {
   if (request.caller.uid != 0) {
     Connection& connection = kernel_.connection;
     LivePermissions live(operations_, connection.executor(), connection.root(), request.caller);
-    const Status permitted = co_await check_request(live, request, arguments);
+    Status permitted;
+    for (int tries = 0; tries < live_checks_max; ++tries) {
+      permitted = co_await check_request(live, request, arguments);
+      const Errc code = permitted ? Errc::access : permitted.error().code;
+      if (code != Errc::stale && code != Errc::no_entry) break;
+    }
     if (!permitted) co_return replies_.failed(request, permitted.error());
   }
   co_await handle_names(request, arguments);

@@ -86,27 +86,41 @@ Task<Status> LivePermissions::check_name(fs::Attributes old_parent, std::string 
     if (live->parent == SnapshotInode::of(old_parent.inode).inode) co_return Status();
     co_return co_await check_live_path(live->parent);
   }
-  CO_TRY(const File parent, co_await live_file_of(old_parent));
-  fs::InodeNumber named{};
-  if (parent) {
-    std::vector<std::string> names{std::move(name)};
-    CO_TRY(const auto found, co_await operations_.find_names(parent->inode, std::move(names)));
-    named = found.value.front();
-  }
+  CO_TRY(const File parent, co_await directory_in_place_of(old_parent));
+  CO_TRY(const File named, co_await find_in(parent, std::move(name)));
   if (!live) {
     // An editor saves a file under a new number, and a later chmod(1) means the old text too.
-    if (named == fs::InodeNumber{}) co_return Status();
-    CO_TRY(const fs::Attributes successor, co_await attributes_of(named));
-    const bool are_directories = S_ISDIR(old.mode) && S_ISDIR(successor.mode);
-    co_return co_await check_file(successor, are_directories ? R_OK | X_OK : R_OK, old);
+    if (!named) co_return Status();
+    const bool are_directories = S_ISDIR(old.mode) && S_ISDIR(named->mode);
+    co_return co_await check_file(*named, are_directories ? R_OK | X_OK : R_OK, old);
   }
-  if (named == live->inode) co_return Status();
+  if (named && named->inode == live->inode) co_return Status();
   // Only directories know their parent, so a file that has left its directory may be anywhere.
   if (parent) {
-    CO_TRY(const bool has_stayed, co_await has_entry_for(parent->inode, live->inode));
-    if (has_stayed) co_return Status();
+    CO_TRY(const std::string new_name, co_await name_in(parent->inode, live->inode));
+    if (!new_name.empty()) co_return Status();
   }
   co_return live->uid == caller_.uid ? Status() : check_privilege(*live);
+}
+
+// The live directory, or else the one that has been made in its place, which the caller must be
+// allowed to search.
+Task<Result<LivePermissions::File>> LivePermissions::directory_in_place_of(fs::Attributes old) {
+  std::vector<fs::Attributes> removed;
+  CO_TRY(File live, co_await live_file_of(old));
+  while (!live && old.parent != snapdir::snapshot_directory) {
+    CO_TRY_STATUS(co_await take_step());
+    removed.push_back(old);
+    CO_TRY(old, co_await attributes_of(old.parent));
+    CO_TRY(live, co_await live_file_of(old));
+  }
+  for (; live && !removed.empty(); removed.pop_back()) {
+    CO_TRY(std::string name, co_await name_in(removed.back().parent, removed.back().inode));
+    CO_TRY(live, co_await find_in(live, std::move(name)));
+    if (!live || !S_ISDIR(live->mode)) co_return File();
+    CO_TRY_STATUS(co_await check_file(*live, X_OK, removed.back()));
+  }
+  co_return live;
 }
 
 // If the permissions are still those of `old`, the kernel's check stands. It knows the caller
@@ -160,14 +174,22 @@ Task<Result<fs::Acl>> LivePermissions::acl_of(fs::Attributes file) {
   co_return fs::minimal_acl(file.mode);
 }
 
-Task<Result<bool>> LivePermissions::has_entry_for(fs::InodeNumber directory,
-                                                  fs::InodeNumber inode) {
+Task<Result<LivePermissions::File>> LivePermissions::find_in(File directory, std::string name) {
+  if (!directory) co_return File();
+  CO_TRY(const auto found, co_await operations_.lookup(directory->inode, std::move(name)));
+  co_return found.attributes;
+}
+
+// Empty if the directory has no entry for the inode.
+Task<Result<std::string>> LivePermissions::name_in(fs::InodeNumber directory,
+                                                   fs::InodeNumber inode) {
   constexpr std::size_t batch = 256;
   for (std::uint64_t cookie = 0;;) {
     CO_TRY_STATUS(co_await take_step());
     CO_TRY(const auto listing, co_await operations_.readdir(directory, cookie, batch, false));
-    if (listing.value.empty()) co_return false;
-    if (std::ranges::contains(listing.value, inode, &fs::DirectoryEntry::inode)) co_return true;
+    if (listing.value.empty()) co_return std::string();
+    const auto entry = std::ranges::find(listing.value, inode, &fs::DirectoryEntry::inode);
+    if (entry != listing.value.end()) co_return entry->name;
     cookie = listing.value.back().cookie;
   }
 }

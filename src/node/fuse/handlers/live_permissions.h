@@ -4,7 +4,8 @@
 // Requires   The kernel caches no name below .snapshots, so that each step of a path is a LOOKUP.
 // Threads    The executor's.
 // Ownership  One object serves one request. Borrows the operations, which are a snapdir::Router.
-// Errors     Errc::access, or the error with which a live file could not be read.
+// Errors     Errc::access, or the error with which a file could not be read. Errc::stale and
+//            Errc::no_entry also mean that a live file was removed during the check.
 #pragma once
 
 #include <optional>
@@ -34,6 +35,7 @@ class LivePermissions {
   Task<Status> check_path(fs::Attributes old, std::uint32_t wanted, bool is_owner);
   Task<Status> check_live_path(fs::InodeNumber directory);
   Task<Status> check_name(fs::Attributes old_parent, std::string name, fs::Attributes old);
+  Task<Result<File>> directory_in_place_of(fs::Attributes old);
   Task<Status> check_file(fs::Attributes live, std::uint32_t wanted, File old);
   Status check_privilege(const fs::Attributes& live) const;
   Task<Status> take_step();
@@ -42,7 +44,8 @@ class LivePermissions {
   Task<Result<fs::Attributes>> attributes_of(fs::InodeNumber inode);
   Task<Result<File>> live_file_of(fs::Attributes old);
   Task<Result<fs::Acl>> acl_of(fs::Attributes file);
-  Task<Result<bool>> has_entry_for(fs::InodeNumber directory, fs::InodeNumber inode);
+  Task<Result<File>> find_in(File directory, std::string name);
+  Task<Result<std::string>> name_in(fs::InodeNumber directory, fs::InodeNumber inode);
 
   fs::Operations& operations_;
   Executor& executor_;
