@@ -76,7 +76,8 @@ std::vector<Change> differing_blocks(SegmentRange range, std::optional<ByteView>
 class Comparison {
  public:
   Comparison(Executor& executor, Image* from, Image& to, ChangeConsumer consumer)
-      : from_(from),
+      : executor_(executor),
+        from_(from),
         to_(to),
         chunks_(executor, chunks_in_flight, std::move(consumer)),
         segments_(executor, segments_in_flight,
@@ -110,10 +111,10 @@ class Comparison {
         stretches.push_back({range, true, true});
         continue;
       }
-      CO_TRY(const Ranges after, co_await to_.extents(range));
+      CO_TRY(const Ranges after, co_await to_.extents(executor_, range));
       Ranges before;
       if (from_ != nullptr) {
-        CO_TRY(before, co_await from_->extents(range));
+        CO_TRY(before, co_await from_->extents(executor_, range));
       }
       add_stretches(segment, before, after, stretches);
     }
@@ -160,6 +161,7 @@ class Comparison {
     co_return differing_blocks(chunk.range, ByteView(before), SharedBytes(std::move(after)));
   }
 
+  Executor& executor_;
   Image* const from_;
   Image& to_;
   Pipeline<std::vector<Change>> chunks_;
@@ -213,7 +215,7 @@ Task<Result<Ranges>> list_extents(Executor& executor, Image& image, Ranges range
   });
   Status status;
   for (auto range = ranges.begin(); status && range != ranges.end(); ++range) {
-    status = co_await listings.push(image.extents(*range));
+    status = co_await listings.push(image.extents(executor, *range));
   }
   CO_TRY_STATUS(co_await listings.finish(status));
   co_return all;

@@ -11,6 +11,7 @@
 #include "runtime/base/number.h"
 #include "schema/format/inode.h"
 #include "schema/lock/view.h"
+#include "virtual_disk/disk/extent_search.h"
 
 namespace plumeria::backup {
 
@@ -127,15 +128,11 @@ Task<Result<std::optional<disk::Extent>>> Image::next_extent(Segment segment, st
   co_return std::nullopt;
 }
 
-Task<Result<std::vector<SegmentRange>>> Image::extents(SegmentRange range) {
-  std::vector<SegmentRange> found = clipped(replayed_, range);
-  for (std::uint64_t at = range.offset; at < range.end;) {
-    CO_TRY(const std::optional<disk::Extent> extent, co_await next_extent(range.segment, at));
-    if (!extent || extent->offset >= range.end) break;
-    const std::uint64_t begin = std::max(at, extent->offset);
-    at = std::min(extent->offset + extent->length, range.end);
-    found.push_back({range.segment, begin, at});
-  }
+Task<Result<std::vector<SegmentRange>>> Image::extents(Executor& executor, SegmentRange range) {
+  const disk::NextExtent next = std::bind_front(&Image::next_extent, this, range.segment);
+  CO_TRY(std::vector<SegmentRange> found,
+         co_await disk::search_extents(executor, disk_.traits(), range, next));
+  found.append_range(clipped(replayed_, range));
   co_return joined(std::move(found));
 }
 

@@ -68,7 +68,8 @@ class Image {
   // Requires: the range is not empty, and not longer than disk::transfer_max.
   Task<Result<Bytes>> read(disk::SegmentRange range);
   // Returns the parts of `range` that may hold data, joined. The rest reads as zeros.
-  Task<Result<std::vector<disk::SegmentRange>>> extents(disk::SegmentRange range);
+  Task<Result<std::vector<disk::SegmentRange>>> extents(Executor& executor,
+                                                        disk::SegmentRange range);
   Task<Result<bool>> has_extents(disk::Segment segment);
   // Whether the segment exists, if only as a host file with nothing but a hole. `changed` is the
   // first place in it that the disk has listed as changed. A pool lists only objects that exist in

@@ -163,7 +163,7 @@ Task<Status> send(World world, disk::VirtualDisk& disk, ByteSink& sink, SendOpti
   // incremental stream accepts it as its base.
   if (spoiled.any()) header.snapshot.created = WallTime{raw(snapshot.created) + 1};
 
-  SourceCheck check(image);
+  SourceCheck check(world.executor, image);
   Sender sender(world, std::move(header), image, sink, check, std::move(options.progress));
   Task<Status> sending = base ? sender.send_differences(*base) : sender.send_all();
   CO_TRY_STATUS(co_await sending);

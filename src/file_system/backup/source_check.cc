@@ -39,7 +39,7 @@ Task<Status> SourceCheck::check_present(format::AllocGroupView group, format::Un
   const std::uint64_t bytes = format::units_per_alloc_group(unit) * stride;
   const disk::SegmentRange range{disk::Segment{segment}, group.number() * bytes,
                                  (group.number() + 1) * bytes};
-  CO_TRY(const std::vector<disk::SegmentRange> extents, co_await image_.extents(range));
+  CO_TRY(const std::vector<disk::SegmentRange> extents, co_await image_.extents(executor_, range));
   std::optional<std::uint64_t> used = group.find_used(unit, 1);
   for (const disk::SegmentRange& extent : extents) {
     if (used && *used * stride >= extent.offset) used = group.find_used(unit, extent.end / stride);

@@ -16,7 +16,7 @@ namespace plumeria::backup {
 class SourceCheck {
  public:
   // Requires: the image is recovered.
-  explicit SourceCheck(Image& image) : image_(image) {}
+  SourceCheck(Executor& executor, Image& image) : executor_(executor), image_(image) {}
 
   // To be called for all changes of the stream. Fails only if the disk does.
   Task<Status> see(std::vector<Change> changes);
@@ -27,6 +27,7 @@ class SourceCheck {
   Task<Status> check_present(format::AllocGroupView group, format::Unit unit,
                              std::uint64_t segment);
 
+  Executor& executor_;
   Image& image_;
   Status metadata_;  // the first damage
   // The page of the version table that was read last, and its first block.

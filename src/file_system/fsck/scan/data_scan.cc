@@ -9,6 +9,7 @@
 #include "schema/format/expected_data.h"
 #include "schema/format/inode.h"
 #include "schema/format/layout.h"
+#include "virtual_disk/disk/extent_search.h"
 #include "virtual_disk/disk/length_table.h"
 
 namespace plumeria::fsck {
@@ -186,12 +187,12 @@ Task<Status> DataScan::side_by_side(std::function<Task<Status>()> work) {
 Task<Status> DataScan::find_extents() {
   while (next_file_ < large_files_.size()) {
     const LargeFile file = large_files_[next_file_++];
-    for (std::uint64_t at = file.from; at < file.size;) {
-      CO_TRY(const auto extent, co_await disk_.next_extent(file.segment, at));
-      if (!extent || extent->offset >= file.size) break;
-      at = std::min(extent->offset + extent->length, file.size);
-      add_read(file.inode, {file.segment, std::max(extent->offset, file.from), at});
-    }
+    const disk::SegmentRange range{file.segment, file.from, file.size};
+    const disk::NextExtent next = [&](std::uint64_t at) {
+      return disk_.next_extent(file.segment, at);
+    };
+    CO_TRY(const auto extents, co_await disk::search_extents(executor_, store_, range, next));
+    for (const disk::SegmentRange& extent : extents) add_read(file.inode, extent);
   }
   co_return Status();
 }
