@@ -350,8 +350,8 @@ Task<Status> DirectoryStore::State::finish_deletions() {
         CO_TRY_STATUS(check_path());
         Task<bool> removing = pool.run([removal] { return removal->step(files_per_step); });
         goes_on = co_await removing;
-        bytes_changed += change_counted_max;
       }
+      bytes_changed += change_counted_max;
       continue;
     }
     // Rests are moved from the oldest on, so only leftovers precede each by then.
