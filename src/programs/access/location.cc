@@ -80,7 +80,7 @@ Result<Location> source_of(const fuse::MountEntry& mount, const admin::StatusRep
   if (status.is_unchangeable) return Location{Kind::directory, source};
   if (status.store) return Location{Kind::mounted, source, admin_address(source)};
   TRY_STATUS(context.identity.adopt_from_mount(daemon, context.tell));
-  if (os::is_socket_directory_trusted()) allow_insecure(source);
+  if (!context.identity.tls() && os::is_socket_directory_trusted()) allow_insecure(source);
   return Location{Kind::served, source, source};
 }
 

@@ -117,6 +117,8 @@ class Expiry(harness.Case):
         self.end_in(-60, self.ca / "ca.crt")
         for names in ([], [self.ca], [self.ca / "ca.crt"]):
             run(PLUMERIA, "cert", "renew", self.ca, *names)
+        done = run(PLUMERIA, "cert", "renew", self.ca, "--days", 30, check=False)
+        self.assertIn("would be shortened", done.stderr)
         run("openssl", "verify", "-x509_strict", "-check_ss_sig", "-attime",
             int(time.time()) + 800 * 86400, "-CAfile", self.ca / "ca.crt", self.node7 / "node.crt")
         self.hand_out_authority(self.disk1, retired)  # node7 still has the first copy.

@@ -76,18 +76,16 @@ class LocalUsers(harness.Case):
         (mount / "f").write_bytes(bytes(100_000))
         run(PLUMERIA, "snapshot", "create", mount.path, "monday")
         mount.umount()
-        self.assertNotIn("chmod", mount.messages())
+        self.assertNotIn("other users", mount.messages())
         paths = list(store.rglob("*"))
         with nobody():
             for path in paths:
                 self.assertErrno(errno.EACCES, os.open, path, os.O_RDONLY)
         run("chmod", "-R", "a+rX", store)
-        for words in (["mount", store, mount.path], ["serve", store]):
-            done = run(PLUMERIA, *words, "--foreground", check=False, timeout=20)
-            self.assertEqual(done.returncode, 1)
-            self.assertIn(f"chmod 700 {store}", done.stderr)
-        store.chmod(0o700)
-        self.world.mount(store, "m")
+        self.assertIn("now closed to them", self.world.mount(store, "m").messages())
+        with nobody():
+            for path in paths:
+                self.assertErrno(errno.EACCES, os.open, path, os.O_RDONLY)
 
     def test_of_a_server_on_loopback_a_user_gets_locks_and_not_the_disk(self):
         server = self.world.serve(self.world.mkfs())

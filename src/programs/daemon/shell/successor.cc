@@ -133,7 +133,6 @@ Result<Offer> inherit_from_daemon(bool has_target, MountSettings& settings, Laun
   if (const auto note = access::note_of(*mount)) settings.is_separate |= note->store == 0;
   fill_in(offer, settings, launch);
   access::adopt_server_user(offer.server_user);
-  access::allow_insecure(offer.store);
   // For programs of 1.3, which turned it on unasked. Only a new mount can turn it off.
   if (!offer.death && !settings.point.wants_async_dio &&
       (offer.device.flags & FUSE_ASYNC_DIO) != 0) {
@@ -145,6 +144,7 @@ Result<Offer> inherit_from_daemon(bool has_target, MountSettings& settings, Laun
   if (!has_target || !context.identity.tls()) {
     TRY_STATUS(context.identity.adopt_from_mount(daemon, context.tell));
   }
+  if (!context.identity.tls()) access::allow_insecure(offer.store);
   if (offer.death) {
     const auto ceph = json::decode<admin::AskCeph::Answer>(offer.death->ceph);
     if (!ceph) return fail(Errc::corrupt, "the settings for Ceph");

@@ -20,7 +20,6 @@
 #include <functional>
 #include <limits>
 #include <tuple>
-#include <utility>
 
 #include "runtime/base/check.h"
 #include "runtime/base/number.h"
@@ -380,6 +379,13 @@ Result<Authority> renew_authority(const std::string& directory, int days) {
   if (::X509_self_signed(certificate.get(), 1) != 1) {
     return fail(Errc::invalid, path + " is signed by another authority, which has to renew it");
   }
+  const WallTime end = expiry_of(*certificate);
+  if (!is_within(end, days)) {
+    return fail(Errc::invalid,
+                absl::StrCat(
+                    path, " is valid until ", date_of(end),
+                    ", and would be shortened; give more --days, or name a machine's certificate"));
+  }
   ::ASN1_TIME_adj(::X509_getm_notAfter(certificate.get()), std::time(nullptr), days, 0);
   const Key key = key_in(old.key);
   if (::X509_check_private_key(certificate.get(), key.get()) != 1 ||
@@ -398,8 +404,9 @@ Result<bool> update_trusted(const Authority& authority, const std::string& path)
   for (std::string& text : all) {
     const Certificate one = certificate_in(text);
     if (id_of(*one) != id_of(*own) || ::X509_subject_name_cmp(one.get(), own.get()) != 0) continue;
-    const std::string before = std::exchange(text, to_text(*own));
-    has_changed |= before != text;
+    if (expiry_of(*one) >= expiry_of(*own)) continue;
+    text = to_text(*own);
+    has_changed = true;
   }
   if (has_changed) TRY_STATUS(replace_public(path, absl::StrJoin(all, "")));
   return has_changed;

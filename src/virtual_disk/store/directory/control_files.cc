@@ -154,16 +154,20 @@ Status make_anew(const std::string& store, std::vector<std::string> directories,
   return {};
 }
 
-// Fails if other users can enter the store, as they may in a copy or in one made by an earlier
-// version. The modes of the files in a mount then protect nothing.
-Status check_closed_to_others(const std::string& path) {
-  for (const std::string& dir : {path, path + "/segments"}) {
-    struct stat status{};
+// Closes a store that other users can enter, as they may in a copy or in one made by an earlier
+// version. The modes of the files in a mount would protect nothing.
+Status close_to_others(const std::string& path) {
+  struct stat status{};
+  for (const std::string& dir : {path + "/segments", path}) {
     if (::stat(dir.c_str(), &status) != 0 || (status.st_mode & S_IXOTH) == 0) return {};
   }
-  return fail_because(
-      Errc::access,
-      absl::StrCat("other users may be able to read all files; run `chmod 700 ", path, "`"));
+  if (::chmod(path.c_str(), status.st_mode & ALLPERMS & ~S_IRWXO) != 0) {
+    return fail_because(
+        Errc::access,
+        absl::StrCat("other users may be able to read all files; run `chmod 700 ", path, "`"));
+  }
+  log_warning(absl::StrCat("other users could enter ", path, ", which is now closed to them"));
+  return {};
 }
 
 }  // namespace
@@ -213,7 +217,7 @@ Result<ControlFiles> ControlFiles::open(std::string path, bool read_only, const 
   }
   TRY(const std::vector<std::string> missing, store.missing_directories());
   if (!missing.empty() && !salvage) return fail(directory_is_missing(missing.front()));
-  if (!read_only) TRY_STATUS(check_closed_to_others(store.path_));
+  if (!read_only) TRY_STATUS(close_to_others(store.path_));
   TRY_STATUS(store.read_state(read_only));
   TRY_STATUS(store.read_leases(read_only));
   TRY_STATUS(store.read_registers(read_only));
