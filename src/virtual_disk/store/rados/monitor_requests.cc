@@ -210,10 +210,10 @@ Status check_may_blocklist(CephClient& client) {
 }
 
 // A monitor checks the same capability for removing a snapshot as for creating one, and it does so
-// before it finds that the id was never given out.
+// before it finds that the id was never given out, or that the pool has never had a snapshot.
 Status check_may_snapshot(CephClient& client, disk::Pool which) {
   const int code = client.pool(which).selfmanaged_snap_remove(std::uint64_t{1} << 62);
-  if (code >= 0 || code == -ENOENT) return {};
+  if (code != -EPERM && code != -EACCES) return {};
   return fail(client.monitor_error(code, "make the snapshots that fence a dead mount"));
 }
 
