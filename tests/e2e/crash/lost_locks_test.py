@@ -55,18 +55,21 @@ class LostLocks(harness.Case):
             (self.b / name).write_bytes(b"other")
 
     @contextlib.contextmanager
-    def away(self):
+    def away(self, stops_everybody=False):
         self.a.signal(signal.SIGSTOP)
         try:
             yield
         finally:
             self.a.signal(signal.SIGCONT)
         self.eventually(lambda: self.a.status()["mount"]["rejoins"] > 0, 30, "it joins again")
+        if stops_everybody:
+            self.assertErrno(errno.EIO, os.mkdir, self.a / "back")
+            return
         with open(self.a / "back", "x") as file:
             fcntl.flock(file, fcntl.LOCK_EX)  # This waits until the kernel has no old page.
 
-    def lose_the_lock(self):
-        with self.away(), open(self.b / "lock") as file:
+    def lose_the_lock(self, stops_everybody=False):
+        with self.away(stops_everybody), open(self.b / "lock") as file:
             fcntl.flock(file, fcntl.LOCK_EX)
 
     def test_whoever_has_its_descriptor_is_stopped_until_it_closes_that(self):
@@ -88,27 +91,37 @@ class LostLocks(harness.Case):
         self.a = ConfinedMount(blind, self.world, self.server.address, "blind")
         heir = self.hands()
         fd = heir.do(lock_by_a_command, self.a / "lock")
-        self.assertNotEqual(harness.run(*blind[:-1], "readlink", f"/proc/{heir.process.pid}/fd/{fd}",
-                                        check=False).returncode, 0)
-        self.lose_the_lock()
+        link = f"/proc/{heir.process.pid}/fd/{fd}"
+        self.assertNotEqual(harness.run(*blind[:-1], "readlink", link, check=False).returncode, 0)
+        self.lose_the_lock(stops_everybody=True)
         self.assertErrno(errno.EIO, heir.do, os.mkdir, self.a / "heir")
         heir.do(os.close, fd)
         self.eventually(lambda: heir.do(tries_mkdir, self.a / "heir"), 30, "the heir goes on")
 
-    def test_the_unlock_of_a_lost_commit_does_not_return_if_no_signal_can_be_sent(self):
-        harness.run("mount", "--rbind", "--make-shared", self.world.directory, self.world.directory)
-        self.world.cleanups.append(lambda: harness.run("umount", "-l", self.world.directory))
-        with mock.patch.object(harness, "CONTAINED", True):
-            self.a = self.world.mount(self.server, "contained")
+    def commit_under_a_lost_lock(self, stops_everybody=False):
         holder = self.hands()
         fd = holder.do(os.open, self.a / "table", os.O_RDWR)
         holder.do(fcntl.lockf, fd, fcntl.LOCK_EX)
         holder.do(map_file, self.a / "table")
         holder.do(store)
         holder.do(synchronize)
-        with self.away(), open(self.b / "table", "r+") as file:
+        with self.away(stops_everybody), open(self.b / "table", "r+") as file:
             fcntl.lockf(file, fcntl.LOCK_EX)
+        holder.do(store)
         holder.begin(fcntl.lockf, fd, fcntl.LOCK_UN)
+        return holder
+
+    def test_the_unlock_of_a_lost_commit_gets_sigbus(self):
+        holder = self.commit_under_a_lost_lock()
+        holder.process.join(30)
+        self.assertEqual(holder.process.exitcode, -signal.SIGBUS)
+
+    def test_the_unlock_of_a_lost_commit_does_not_return_if_no_signal_can_be_sent(self):
+        harness.run("mount", "--rbind", "--make-shared", self.world.directory, self.world.directory)
+        self.world.cleanups.append(lambda: harness.run("umount", "-l", self.world.directory))
+        with mock.patch.object(harness, "CONTAINED", True):
+            self.a = self.world.mount(self.server, "contained")
+        holder = self.commit_under_a_lost_lock(stops_everybody=True)
         self.eventually(lambda: holder.is_done() or "cannot be sent SIGBUS" in self.a.messages(),
                         30, "the daemon has the unlock")
         self.assertFalse(holder.is_done())

@@ -74,6 +74,7 @@ Status LockRequests::report_losses_to_unlock(const Request& request, const clerk
                                              fs::HandleId handle, Status done, bool& is_unheard) {
   const mount::LockHolder* const holder = holders_.find(lock);
   const bool may_commit = holder != nullptr && holder->has_had_write_lock;
+  if (done) done = check_holder(lock, handle);  // The stores under a lost lock will be refused.
   if (!done && may_commit && holder->has_stores && !replies_.is_killed(request.unique)) {
     is_unheard = !force_sigbus(request.thread);
   }
@@ -81,7 +82,7 @@ Status LockRequests::report_losses_to_unlock(const Request& request, const clerk
       losses_.is_stopped(losses_.author_of(request.thread, request.caller.uid))) {
     return fail_because(Errc::io, "an earlier change by the caller of an unlock was lost");
   }
-  return done ? check_holder(lock, handle) : done;
+  return done;
 }
 
 // Any reply would let the caller acknowledge a commit that is lost.
