@@ -140,8 +140,9 @@ class Bounds(harness.Case):
         third = self.connect()
         while third.request(INODE, 100)[0] == GRANT:
             pass
-        for number in range(1000):
+        for number in range(6000):
             (self.mount / f"new{number}").touch()
+        self.assertEqual(sum(one.stat().st_nlink for one in self.mount.path.glob("old*")), 3000)
         self.assert_goes_on("too many locks")
 
     def test_a_writer_is_refused_further_file_locks(self):

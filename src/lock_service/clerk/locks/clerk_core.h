@@ -139,10 +139,13 @@ class ClerkCore {
   std::optional<TimePoint> sent_at(const lock::Refused& request) const;
   // The server allows no more locks, so the waiters fail. Requires: the request is not over.
   void exceeded(TimePoint now, LockName name, Effects& out);
-  // Releases some thousand unused locks of inodes and programs. Returns whether there were any.
-  bool shed(TimePoint now, Effects& out);
-  // Returns the inode locks that belong to some thousand sleeping open locks, others each time.
-  std::vector<LockName> next_held_inodes();
+  // Releases some thousand unused locks of inodes and programs. An open lock goes only when the
+  // kernel forgets its inode, so this returns the inodes that the kernel should be asked to forget.
+  struct Shed {
+    bool may_make_room = false;
+    std::vector<LockName> inodes;
+  };
+  Shed shed(TimePoint now, Effects& out);
   // The answer to the effect ask_may_take, whose `sequence` and `round` it repeats. If `may` is
   // false, the try is refused. For an inode's lock, `keep` is the mode to keep otherwise.
   void may_take(TimePoint now, LockName name, Sequence sequence, std::uint64_t round, bool may,
@@ -301,6 +304,7 @@ class ClerkCore {
 
   ClerkCoreOptions options_;
   bool usable_ = false, lost_ = false;
+  std::uint64_t held_open_at_shed_ = 0;
   bool may_have_unused_ = false;  // False: shed() would search in vain.
   absl::flat_hash_map<LockName, std::unique_ptr<Entry>> entries_;
   // The LRU list of all entries, roughly from the least recently used on. Its order follows from
@@ -309,7 +313,7 @@ class ClerkCore {
   Entry* newest_ = nullptr;
   absl::btree_set<Asleep, ByName> asleep_;          // none of them is in entries_
   LockName last_evicted_;                           // cursor of evict() in asleep_
-  LockName last_pruned_{lock::LockClass::open, 0};  // cursor of next_held_inodes() in asleep_
+  LockName last_pruned_{lock::LockClass::open, 0};  // cursor of shed() in asleep_
   LockName last_looked_at_;  // cursor of the running scan for unused locks in asleep_
   TimePoint next_look_asleep_{};
   absl::btree_set<LockName> outstanding_;                           // with a request outstanding

@@ -85,38 +85,39 @@ void ClerkCore::evict(TimePoint now, Effects& out) {
   }
 }
 
-bool ClerkCore::shed(TimePoint now, Effects& out) {
-  if (!may_have_unused_ || lost_) return false;
+ClerkCore::Shed ClerkCore::shed(TimePoint now, Effects& out) {
+  using lock::LockClass;
+  Shed result;
+  // If no open lock has gone since the last time, asking the kernel again will not help either.
+  const bool may_prune = std::exchange(held_open_at_shed_, held_open_) != held_open_;
+  if (lost_ || (!may_have_unused_ && !may_prune)) return result;
   std::vector<LockName> names;
-  for (auto at = asleep_.lower_bound(LockName{lock::LockClass::inode, 0});
-       at != asleep_.end() && at->lock_class == lock::LockClass::inode &&
-       names.size() < shed_together;
+  for (auto at = asleep_.lower_bound(LockName{LockClass::inode, 0});
+       at != asleep_.end() && at->lock_class == LockClass::inode && names.size() < shed_together;
        ++at) {
     names.push_back(at->name());
   }
-  for (const Entry* entry = oldest_; entry != nullptr && names.size() < shed_together;
-       entry = entry->newer) {
-    const lock::LockClass kind = entry->name.lock_class;
-    if ((kind == lock::LockClass::inode || kind == lock::LockClass::program) && entry->idle() &&
-        entry->held != Mode::none && entry->stage == Entry::Stage::none) {
-      names.push_back(entry->name);
-    }
-  }
-  std::erase(names, options_.presence);
-  for (const LockName name : names) give_back(now, name, out);
-  may_have_unused_ = !names.empty();
-  return may_have_unused_;
-}
-
-std::vector<LockName> ClerkCore::next_held_inodes() {
-  std::vector<LockName> inodes;
-  for (auto at = asleep_.upper_bound(last_pruned_); inodes.size() < shed_together; ++at) {
-    const bool is_open = at != asleep_.end() && at->lock_class == lock::LockClass::open;
+  for (auto at = asleep_.upper_bound(last_pruned_); result.inodes.size() < shed_together; ++at) {
+    const bool is_open = at != asleep_.end() && at->lock_class == LockClass::open;
     last_pruned_.number = is_open ? at->number : 0;
     if (!is_open) break;
-    inodes.push_back(lock::inode_lock_of(at->name()));
+    result.inodes.push_back(lock::inode_lock_of(at->name()));
   }
-  return inodes;
+  for (const Entry* entry = oldest_; entry != nullptr && names.size() < shed_together;
+       entry = entry->newer) {
+    if (!entry->idle() || entry->held == Mode::none || entry->stage != Entry::Stage::none) continue;
+    const LockClass kind = entry->name.lock_class;
+    if (kind == LockClass::inode || kind == LockClass::program) names.push_back(entry->name);
+    if (kind == LockClass::open) result.inodes.push_back(lock::inode_lock_of(entry->name));
+  }
+  std::erase(names, options_.presence);
+  may_have_unused_ = !names.empty();
+  result.may_make_room = may_have_unused_ || (may_prune && !result.inodes.empty());
+  for (const LockName name : names) {
+    if (name.lock_class == LockClass::inode) result.inodes.push_back(name);
+    give_back(now, name, out);
+  }
+  return result;
 }
 
 TimePoint ClerkCore::next_look_for_unused() const {

@@ -186,10 +186,10 @@ void Locks::exceeded(const lock::Exceeded& item) {
 }
 
 bool Locks::shed() {
-  const bool has_shed = core_.shed(now(), effects_);
+  const ClerkCore::Shed result = core_.shed(now(), effects_);
   process();
-  for (const LockName inode : core_.next_held_inodes()) handler_->forget_if_unused(inode);
-  return has_shed;
+  for (const LockName inode : result.inodes) handler_->forget_if_unused(inode);
+  return result.may_make_room;
 }
 
 void Locks::revoked(const lock::Revoke& revoke) {

@@ -17,6 +17,7 @@ void Pruner::prune(fs::InodeNumber inode) {
 }
 
 void Pruner::prune_unused(fs::InodeNumber inode) {
+  if (!kernel_.inodes.contains(inode)) return;
   overdue_.push_back(raw(inode));
   if (!std::exchange(is_pruning_overdue_, true)) kernel_.tasks.spawn(prune_overdue());
 }
