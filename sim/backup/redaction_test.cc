@@ -1,5 +1,5 @@
 // A stream has only what the files of its snapshot have, and still gives exact copies.
-#include <absl/strings/str_format.h>
+#include <absl/strings/str_cat.h>
 
 #include <algorithm>
 #include <list>
@@ -19,7 +19,8 @@ constexpr std::size_t mark_size = 16;
 std::string marked(std::uint64_t owner, std::size_t from, std::size_t end) {
   std::string text;
   for (std::size_t i = from / mark_size; i * mark_size < end; ++i) {
-    absl::StrAppendFormat(&text, "<@%06d-%05d@>", owner, i);
+    absl::StrAppend(&text, "<@", absl::Dec(owner, absl::kZeroPad6), "-",
+                    absl::Dec(i, absl::kZeroPad5), "@>");
   }
   return text.substr(from % mark_size, end - from);
 }
