@@ -96,18 +96,24 @@ class Expiry(harness.Case):
         self.hand_out_authority()
         self.serve()
         mount = self.world.mount(self.server, "m", "--tls", self.node7)
+        other = self.world.mount(self.server, "other", "--tls", self.node7)
+        (other / "unsynced").write_text("kept")
         expired = "the authority of this machine's certificate has expired"
         self.eventually(lambda: expired in mount.messages(), 40, "the log tells of the end")
         self.serve()
-        self.eventually(lambda: re.search("outage: .*authority.* has expired", mount.messages()),
-                        20, "the log has the cause")
+        cause = re.compile("outage: .*authority.* has expired")
+        self.eventually(lambda: cause.search(mount.messages()) and cause.search(other.messages()),
+                        20, "the logs have the cause")
         self.assertRegex(mount.status()["outage"]["text"], "authority.* has expired")
         self.assertNotIn("network", mount.status()["outage"]["text"])
+        done = run(PLUMERIA, "umount", other.path, "--timeout", 1, check=False)
+        self.assertRegex(done.stderr, "still writing back.*authority.* has expired")
         refused = run(PLUMERIA, "cert", "renew", self.ca, self.node7, check=False)
         self.assertIn(f"first run `plumeria cert renew {self.ca}`", refused.stderr)
         run(PLUMERIA, "cert", "renew", self.ca)
         self.hand_out_authority()
-        (mount / "f").write_text("healed")
+        self.assertEqual(other.wait(), 0)
+        self.assertEqual((mount / "unsynced").read_text(), "kept")
         mount.umount()
 
     def test_a_renewed_authority_keeps_its_certificates_and_revocations(self):

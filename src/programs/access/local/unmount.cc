@@ -149,6 +149,8 @@ class Unmount {
       text +=
           "its daemon is still writing back, or waits for its server to do so; leave it running: "
           "it ends by itself then";
+      const auto status = ask_daemon(admin_address(mount_.connection), admin::AskStatus(), 1s);
+      if (status && status->outage) absl::StrAppend(&text, " (", status->outage->text, ")");
     } else if (error.code == Errc::io) {
       absl::StrAppend(&text, "not all is written: ", error.message());
     } else {
