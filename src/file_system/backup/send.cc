@@ -12,7 +12,6 @@
 #include "file_system/backup/source_check.h"
 #include "file_system/backup/unreadable_files.h"
 #include "file_system/fsck/scan/data_scan.h"
-#include "lock_service/lockd/election/term.h"
 #include "runtime/base/number.h"
 
 namespace plumeria::backup {
@@ -114,15 +113,6 @@ Task<Result<Unreadable>> spoil_unreadable_files(World world, Image* base, Image&
   co_return unreadable;
 }
 
-// Those since the snapshot count too. A snapshot must outlast damage to the present view, though.
-Task<Result<std::vector<CertificateId>>> revoked_by_now(Image& image) {
-  std::vector<CertificateId> revoked = image.revoked();
-  const Result<lockd::Sighting> seen = co_await lockd::read_view(image.disk());
-  if (!seen && seen.error().code != Errc::corrupt) co_return fail(seen.error());
-  if (seen) add_revoked(revoked, seen->view.revoked);
-  co_return revoked;
-}
-
 }  // namespace
 
 Task<Status> send(World world, disk::VirtualDisk& disk, ByteSink& sink, SendOptions options) {
@@ -147,7 +137,7 @@ Task<Status> send(World world, disk::VirtualDisk& disk, ByteSink& sink, SendOpti
   CO_TRY_STATUS(co_await check_index(world, image, base ? &*base : nullptr));
   header.superblock = image.superblock();
   header.superblock.is_redacted = true;
-  CO_TRY(header.revoked, co_await revoked_by_now(image));
+  header.revoked = image.revoked();
   CO_TRY(const auto missing, co_await find_missing_data(world, base ? &*base : nullptr, image));
   for (const disk::SegmentRange& range : missing)
     image.add_failure(range, fsck::missing_data_reason);

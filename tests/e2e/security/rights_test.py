@@ -388,11 +388,11 @@ class Revocation(Certified):
         for name in ("early", "late", "of_copy"):
             self.issue(name)
         run(PLUMERIA, "cert", "revoke", original, self.path("early"))
-        for name in ("monday", "tuesday"):
-            run(PLUMERIA, "snapshot", "create", original, name)
+        run(PLUMERIA, "snapshot", "create", original, "monday")
         back_up("monday")
         run(PLUMERIA, "cert", "revoke", copy, self.path("of_copy"))
         run(PLUMERIA, "cert", "revoke", original, self.path("late"))
+        run(PLUMERIA, "snapshot", "create", original, "tuesday")
         back_up("tuesday", "--since", "monday")
         run(PLUMERIA, "snapshot", "rollback", copy, "monday")
         self.store = copy
