@@ -31,6 +31,13 @@ class Connect : public testing::Test, public RealPool {
     std::ofstream(path) << content;
     return path;
   }
+  // CEPH_ARGS would not do, because librados reads that only once in a process.
+  static std::string configuration_with(const std::string& line) {
+    std::ostringstream text;
+    text << std::ifstream(cluster_directory() / "ceph.conf").rdbuf() << "[client]\n"
+         << line << "\n";
+    return file_with(text.str());
+  }
   // Makes a user with the capabilities, and returns the options that name it.
   static CephOptions user_with(const std::string& monitor, const std::string& osd) {
     const std::string user = fresh_name();
@@ -160,8 +167,10 @@ TEST_F(Connect, ByteOrderMarkIsRefusedInTheConfigurationAndSkippedInAKeyring) {
 }
 
 // tests/ceph/release runs this with a librados that has the option.
-TEST(Librados20, ReadsGoToPrimariesWhateverTheConfigurationSays) {
-  const ScopedVariable arguments("CEPH_ARGS", "--rados_replica_read_policy=balance");
+using Librados20 = Connect;
+TEST_F(Librados20, ReadsGoToPrimariesWhateverTheConfigurationSays) {
+  const ScopedVariable chosen("CEPH_CONF",
+                              configuration_with("rados_replica_read_policy = balance"));
   std::string policy;
   admin_client()->cluster().conf_get("rados_replica_read_policy", policy);
   EXPECT_EQ(policy, "default");
@@ -177,7 +186,7 @@ TEST_F(Connect, IdleTimeoutRisesAndFallsUnlessTheUserHasSetIt) {
   const SharedClient ours = admin_client();
   EXPECT_EQ(after(*ours, 20s), "35");
   EXPECT_EQ(after(*ours, 0s), "8");
-  const ScopedVariable arguments("CEPH_ARGS", "--ms_connection_idle_timeout=16");
+  const ScopedVariable chosen("CEPH_CONF", configuration_with("ms_connection_idle_timeout = 16"));
   EXPECT_EQ(after(*admin_client(), 20s), "16");
 }
 
@@ -215,7 +224,7 @@ TEST_F(Connect, EncryptionIsPreferredUnlessTheConfigurationSaysOtherwise) {
   std::string modes;
   admin_client()->cluster().conf_get("ms_client_mode", modes);
   EXPECT_EQ(modes, "secure crc");
-  const ScopedVariable arguments("CEPH_ARGS", "--ms_client_mode=crc");
+  const ScopedVariable chosen("CEPH_CONF", configuration_with("ms_client_mode = crc"));
   admin_client()->cluster().conf_get("ms_client_mode", modes);
   EXPECT_EQ(modes, "crc");
 }
