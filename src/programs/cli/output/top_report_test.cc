@@ -71,7 +71,7 @@ TEST(TopReportTest, NoNameControlsTheTerminal) {
   view.clients[0].figures->waiting = {{.path = name, .process = {.command = name}, .holder = name}};
   const std::string text = top_text(view);
   EXPECT_EQ(text.find_first_of("\x1b\x9b"), std::string::npos);
-  EXPECT_THAT(text, HasSubstr(R"(/\x1b[2J\x0a\x9b)"));
+  EXPECT_THAT(text, HasSubstr(R"(/\x1b[2J\x0a\xc2\x9b)"));
 }
 
 // A mount with a read-only certificate can send anything as its figures.
