@@ -114,6 +114,13 @@ endforeach()
 foreach(host xfs btrfs)
   add_program_test(NAME unit.store.${host} TIER full LABELS e2e BUILDS store_test WAITS
     COMMAND ${CMAKE_SOURCE_DIR}/tests/on_host ${host} $<TARGET_FILE:store_test>)
+  foreach(name crash/power_cut posix/space)
+    string(REPLACE / . test e2e/${host}/${name})
+    add_program_test(NAME ${test} TIER full LABELS e2e BUILDS plumeria WAITS
+      COMMAND env PLUMERIA=$<TARGET_FILE:plumeria> PLUMERIA_QUICK=1
+        ${CMAKE_SOURCE_DIR}/tests/on_host ${host} ${CMAKE_CURRENT_SOURCE_DIR}/run
+        ${CMAKE_CURRENT_SOURCE_DIR}/${name}_test.py)
+  endforeach()
 endforeach()
 
 # No unit test has a kernel, and with it the threads that invalidate its caches.

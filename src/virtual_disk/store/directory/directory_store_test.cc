@@ -17,6 +17,7 @@
 
 #include "runtime/base/buffer_pool.h"
 #include "runtime/base/number.h"
+#include "runtime/os/file/host_directory.h"
 #include "virtual_disk/disk/test_contract.h"
 #include "virtual_disk/store/directory/control_files.h"
 #include "virtual_disk/store/directory/history_file.h"
@@ -268,7 +269,11 @@ TEST_F(DirectoryStoreTest, ARegionThatIsSyncedOftenIsFilledAheadWithZeros) {
   }
   const auto extent = wait(store->next_extent(log, 0));
   ASSERT_TRUE(extent && *extent);
-  EXPECT_GE((*extent)->length, 100'100u);
+  if (os::has_data_checksums(path)) {  // Such a host copies on write, and gets no zeros.
+    EXPECT_EQ((*extent)->length, 40'960u);
+  } else {
+    EXPECT_GE((*extent)->length, 100'100u);
+  }
   for (std::uint8_t i = 0; i < 10; ++i) {
     EXPECT_EQ(*wait(store->read({log, i * 4096ull}, 4096)), Bytes(4096, std::byte{i}));
   }

@@ -52,12 +52,14 @@ void lengthen(SegmentFile& file, std::uint64_t end) {
 Result<std::optional<disk::Extent>> seek_data(int fd, const std::string& path, std::uint64_t from) {
   for (;;) {
     const off_t begin = ::lseek(fd, static_cast<off_t>(from), SEEK_DATA);
-    const off_t end = begin < 0 ? begin : ::lseek(fd, begin, SEEK_HOLE);
-    if (end < 0 && errno == ENXIO) return std::nullopt;
-    if (end < 0) return fail(os::host_error(errno, "seek", absl::StrCat(path, " at ", from)));
+    const off_t hole = begin < 0 ? -1 : ::lseek(fd, begin, SEEK_HOLE);
+    if (hole == -1 && errno == ENXIO) return std::nullopt;
+    if (hole == -1) return fail(os::host_error(errno, "seek", absl::StrCat(path, " at ", from)));
     from = static_cast<std::uint64_t>(begin);
+    // Behind the last possible page Btrfs answers 2^63, which is negative as an off_t.
+    const std::uint64_t end = std::min(static_cast<std::uint64_t>(hole), disk::segment_limit);
     // Otherwise the data were discarded between the two calls.
-    if (end > begin) return disk::Extent{from, static_cast<std::uint64_t>(end - begin)};
+    if (end > from) return disk::Extent{from, end - from};
   }
 }
 

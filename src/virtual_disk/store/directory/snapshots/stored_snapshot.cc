@@ -277,7 +277,8 @@ Status copy_part(DataFile& data, const ToKeep& part, std::vector<NowKept>& kept)
     const bool is_one_page = stored - begin <= os::host_block;
     const off_t hole = is_one_page ? static_cast<off_t>(stored)
                                    : ::lseek(fd, static_cast<off_t>(begin), SEEK_HOLE);
-    if (hole < 0) return fail(unreadable(os::host_error(errno, "seek", part.file->path)));
+    // Any other negative result is 2^63; see seek_data().
+    if (hole == -1) return fail(unreadable(os::host_error(errno, "seek", part.file->path)));
     const Range run{begin, std::min(static_cast<std::uint64_t>(hole), stored)};
     TRY_STATUS(append_run(data, part, run, kept));
     at = run.end;
