@@ -15,7 +15,8 @@ namespace {
 constexpr Duration tick_interval = 1s;
 constexpr Duration slow_call = 2s;  // A healthy cluster answers sooner.
 constexpr Duration stuck_call = 5s;
-constexpr Duration slow_upload = 280s;
+// Both are generous, because each attempt that is given up still takes its turn in the OSD's queue.
+constexpr Duration busy_osd = 60s, slow_upload = 280s;
 // If the monitors are silent too, the network is probably down. The connection that replaces the
 // idle one within this time keeps the short timeout, because it stays in use after the outage.
 constexpr Duration outage_reconnection = 20s;
@@ -100,9 +101,9 @@ void CephLink::adapt_idle_timeout() {
   if (wait < stuck_call) {
     if (calls_.empty() || expected_silence_ < slow_upload) expected_silence_ = {};
   } else if (meter_.is_transferring(now()) || expected_silence_ >= slow_upload) {
-    expected_silence_ = std::max(wait + stuck_call, slow_upload);
+    expected_silence_ = std::max(4 * wait, slow_upload);
   } else if (!findings_.asked_at || wait >= outage_reconnection) {
-    expected_silence_ = wait + stuck_call;
+    expected_silence_ = std::max(4 * wait, busy_osd);
   }
   Duration longest{};  // The instances of a family may share their configuration.
   for (const CephLink* link : *family_) longest = std::max(longest, link->expected_silence_);

@@ -493,7 +493,7 @@ class Connecting {
     std::future<int> code = std::async(
         std::launch::async, [&] { return client.pool().stat(trial_object, nullptr, nullptr); });
     for (Duration wait = step; code.wait_for(step) != std::future_status::ready; wait += step) {
-      client.set_idle_timeout_above(wait + step);
+      client.set_idle_timeout_above(4 * (wait + step));
     }
     client.set_idle_timeout_above({});
     return code.get();
