@@ -92,23 +92,28 @@ ClerkCore::Shed ClerkCore::shed(TimePoint now, Effects& out) {
   const bool may_prune = std::exchange(held_open_at_shed_, held_open_) != held_open_;
   if (lost_ || (!may_have_unused_ && !may_prune)) return result;
   std::vector<LockName> names;
+  // The kernel may have forgotten the inode while its open lock was on its way.
+  const auto shed_open = [&](LockName name) {
+    is_needed(name) ? result.inodes.push_back(lock::inode_lock_of(name)) : names.push_back(name);
+  };
   for (auto at = asleep_.lower_bound(LockName{LockClass::inode, 0});
        at != asleep_.end() && at->lock_class == LockClass::inode && names.size() < shed_together;
        ++at) {
     names.push_back(at->name());
   }
-  for (auto at = asleep_.upper_bound(last_pruned_); result.inodes.size() < shed_together; ++at) {
+  for (auto at = asleep_.upper_bound(last_pruned_);
+       result.inodes.size() + names.size() < 2 * shed_together; ++at) {
     const bool is_open = at != asleep_.end() && at->lock_class == LockClass::open;
     last_pruned_.number = is_open ? at->number : 0;
     if (!is_open) break;
-    result.inodes.push_back(lock::inode_lock_of(at->name()));
+    shed_open(at->name());
   }
   for (const Entry* entry = oldest_; entry != nullptr && names.size() < shed_together;
        entry = entry->newer) {
     if (!entry->idle() || entry->held == Mode::none || entry->stage != Entry::Stage::none) continue;
     const LockClass kind = entry->name.lock_class;
     if (kind == LockClass::inode || kind == LockClass::program) names.push_back(entry->name);
-    if (kind == LockClass::open) result.inodes.push_back(lock::inode_lock_of(entry->name));
+    if (kind == LockClass::open) shed_open(entry->name);
   }
   std::erase(names, options_.presence);
   may_have_unused_ = !names.empty();
