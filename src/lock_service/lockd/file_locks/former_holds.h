@@ -26,7 +26,7 @@ class FormerHolds {
   using LeaseNumber = lock::LeaseNumber;
   static constexpr std::size_t holds_max = 1u << 16;
   static constexpr std::size_t holds_of_file_max = 32;  // for each lease
-  static constexpr std::size_t ended_leases_max = 1u << 16;
+  static constexpr std::size_t ended_leases_max = 4096;
 
   // To be called at the beginning of each epoch.
   void begin(lock::Epoch epoch);
