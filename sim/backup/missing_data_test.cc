@@ -145,36 +145,30 @@ TEST(MissingData, AnIncrementalSendReportsALossSinceItsBase) {
   EXPECT_THAT(complaint(store.send("damaged", "sound")), HasSubstr("1 file that cannot be read"));
 }
 
+// The snapshots of a simulated disk do not share its losses; commands/backup_test.py has real ones.
 TEST(MissingData, ACopyRefusesAStreamThatBuildsOnDataWhichItHasLost) {
-  for (const StoreKind kind : {StoreKind::disk, StoreKind::pool}) {
-    LossyStore store(StoreKind::disk);
-    store.snapshot("base");
-    store.cluster.start();
-    Kernel* const kernel = &store.cluster.kernel(0);
-    ASSERT_TRUE(store.cluster.run(0, write_file(kernel, "d/large", filled(9, 3), 5 * object_size)));
-    store.snapshot("grown");
-    store.cluster.start();
-    ASSERT_TRUE(store.cluster.run(0, store.cluster.kernel(0).unlink("d/large")));
-    store.snapshot("removed");
+  LossyStore store(StoreKind::disk);
+  store.snapshot("base");
+  store.cluster.start();
+  Kernel* const kernel = &store.cluster.kernel(0);
+  ASSERT_TRUE(store.cluster.run(0, write_file(kernel, "d/large", filled(9, 3), 5 * object_size)));
+  store.snapshot("grown");
+  store.cluster.start();
+  ASSERT_TRUE(store.cluster.run(0, store.cluster.kernel(0).unlink("d/large")));
+  store.snapshot("removed");
 
-    TestStore copy(kind);
-    ASSERT_EQ(complaint(copy.receive(store.send("base").value())), "");
-    if (copy.pool) copy.pool->lose(ObjectId::data(first_data_segment, 4).name());
-    if (copy.medium) {
-      DiskImage image = copy.medium->image();
-      image.cut({first_data_segment, 4 * object_size});
-      copy.medium->set_image(std::move(image));
-    }
-    const std::string damaged = copy.tree();
-    for (int attempt = 0; attempt < 2; ++attempt) {
-      EXPECT_THAT(complaint(copy.receive(store.send("grown", "base").value())),
-                  HasSubstr("has lost data of inode 3"));
-      EXPECT_THAT(copy.snapshots(), ElementsAre("base"));
-      EXPECT_EQ(copy.tree(), damaged);
-    }
-    EXPECT_EQ(complaint(copy.receive(store.send("removed", "base").value())), "");
-    EXPECT_THAT(copy.findings(), IsEmpty());
+  TestStore copy(StoreKind::pool);
+  ASSERT_EQ(complaint(copy.receive(store.send("base").value())), "");
+  copy.pool->lose(ObjectId::data(first_data_segment, 4).name());
+  const std::string damaged = copy.tree();
+  for (int attempt = 0; attempt < 2; ++attempt) {
+    EXPECT_THAT(complaint(copy.receive(store.send("grown", "base").value())),
+                HasSubstr("has lost data of inode 3"));
+    EXPECT_THAT(copy.snapshots(), ElementsAre("base"));
+    EXPECT_EQ(copy.tree(), damaged);
   }
+  EXPECT_EQ(complaint(copy.receive(store.send("removed", "base").value())), "");
+  EXPECT_THAT(copy.findings(), IsEmpty());
 }
 
 TEST(MissingData, SendReportsALostObjectOfInodes) {
