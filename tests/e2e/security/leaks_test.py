@@ -266,6 +266,7 @@ class Leaks(harness.Case):
 
     def lose_a_write(self):
         """The mount may write it back before it is stopped. Then the loss is tried again."""
+        self.tree.close()  # Each new process would wait for the stopped mount to close them.
         for _ in range(10):
             for mount in self.a, self.b:
                 self.command("sync", mount)
