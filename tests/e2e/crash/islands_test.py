@@ -130,20 +130,22 @@ class Islands(harness.Case):
             self.assertGreater(os.lseek(fd, at, os.SEEK_HOLE), at, "data pass for a hole")
         os.close(fd)
 
-    def check_all(self, store, name, shapes):
+    def check_all(self, store, name, shapes, has_snapshot=True):
         mount = self.world.mount(store, name)
         for shape in shapes:
             self.check(mount.path, shape)
-            self.check(mount / ".snapshots/made", shape)
+            if has_snapshot:
+                self.check(mount / ".snapshots/made", shape)
         done = run(PLUMERIA, "scrub", mount.path, "--json", check=False, timeout=300)
         findings = json.loads(done.stdout)["findings"]
         self.assertEqual(({one["path"] for one in findings["unreadable"]}, findings["damaged"]),
                          ({f"/{shape.name}" for shape in shapes if shape.lost}, []))
         return mount
 
-    def send(self, source, copy):
-        return run("bash", "-c", 'set -o pipefail; "$0" snapshot send "$1" made | "$0" snapshot '
-                   'receive "$2"', PLUMERIA, source, copy, check=False, timeout=300)
+    def send(self, source, copy, name="made", *options):
+        return run("bash", "-c", 'set -o pipefail; "$0" snapshot send "$1" "${@:3}" | "$0" '
+                   'snapshot receive "$2"', PLUMERIA, source, copy, name, *options, check=False,
+                   timeout=300)
 
     def lose_and_check(self, rng, store, name, shapes):
         for shape in shapes:
@@ -185,6 +187,51 @@ class Islands(harness.Case):
             self.assertNotIn("leak", self.world.fsck(store).stdout)
             self.lose_and_check(rng, copy, f"copy{seed}", shapes)
             self.lose_and_check(rng, store, f"store{seed}", shapes)
+
+    def test_writers_side_by_side_an_increment_a_rollback_and_a_repair(self):
+        rng, store = harness.seeded(), self.world.mkfs("store", "--log-size", "4M")
+        server = self.world.serve(store)
+        mounts = [self.world.mount(server, name) for name in "ab"]
+        shape, copy = Shape(rng, "file", 1500 if harness.LONG else 100), self.world.directory / "c"
+        fds = [os.open(mount / "file", os.O_RDWR | os.O_CREAT) for mount in mounts]
+        shape.write(fds[0], max(shape.units))
+        for number, unit in enumerate(shape.units):  # In turns, so that they lock ranges.
+            shape.write(fds[number % 2], unit)
+        for name, options in ("first", ()), ("made", ("--since", "first")), ("later", None):
+            run(PLUMERIA, "snapshot", "create", mounts[0].path, name)
+            if options is not None:
+                sent = self.send(mounts[0].path, copy, name, *options)
+                self.assertEqual(sent.returncode, 0, sent.stderr)
+                made = (dict(shape.pages), shape.size)
+            for _ in range(20):
+                shape.change(fds[0])
+        for fd, mount in zip(fds, mounts):
+            os.close(fd)
+            mount.umount()
+        server.stop()
+        run(PLUMERIA, "snapshot", "delete", store, "later")
+        run(PLUMERIA, "snapshot", "rollback", store, "made")
+        shape.pages, shape.size = made
+        for name, one in ("copy", copy), ("original", store):
+            run(PLUMERIA, "fsck", "--repair", one)
+            shape.lost = []
+            self.check_all(one, name, [shape]).umount()
+            self.harm(rng, one, shape)
+            self.check_all(one, name, [shape], has_snapshot=False).umount()
+
+    @harness.not_on_a_pool("the host's files")
+    def test_a_snapshot_that_has_lost_the_host_file_of_a_removed_file(self):
+        store = self.world.mkfs("store", "--log-size", "4M")
+        mount = self.world.mount(store, "m")
+        (mount / "file").write_bytes(b"x" * UNIT)
+        run(PLUMERIA, "snapshot", "create", mount.path, "made")
+        (mount / "file").unlink()
+        mount.umount()
+        [place] = store.glob("snapshots/*/segments/8*")
+        place.unlink()
+        self.assertNotEqual(self.send(store, self.world.directory / "copy").returncode, 0)
+        self.assertErrno(errno.EIO,
+                         (self.world.mount(store, "m") / ".snapshots/made/file").read_bytes)
 
     @harness.not_on_a_pool("the host's files")
     def test_a_loss_beyond_the_longest_file_of_the_host(self):
