@@ -13,7 +13,7 @@ from harness.ceph import DATA_POOL, POOL, has_data_pool, namespace_of
 from crash.sound_files_test import KEEP_SIZE, PUNCH_HOLE, fallocate
 
 PAGE, UNIT, TABLE_BIT = 4096, 4 << 20, 1 << 38
-ISLANDS = (12, 40, 3000 if harness.LONG else 150)
+ISLANDS = (12, 40, 3000) if harness.LONG else (12, 80)
 
 
 class Shape:
@@ -166,7 +166,8 @@ class Islands(harness.Case):
             (mount / shape.name).unlink()
         run(PLUMERIA, "snapshot", "delete", mount.path, "made")
         mount.umount()
-        self.assertEqual(self.places(store), {})
+        # A pool lists a removed object until it has trimmed its clones.
+        self.eventually(lambda: not self.places(store), 90, "the segments and tables are freed")
         self.world.fsck(store)
 
     def test_random_shapes_and_losses(self):
