@@ -4,7 +4,6 @@ the page. sim/scenarios/damage/unreadable_test.cc tries the other places."""
 import errno
 import mmap
 import os
-import struct
 import subprocess
 
 import harness
@@ -108,10 +107,9 @@ class BadPages(harness.Case):
         for number in range(10):
             self.write(f"new{number}")
         self.mount.umount()
-        # A snapshot has got the bad page: a record of its index has the place "unreadable".
-        places = {record[3] for index in self.store.glob("snapshots/*/index")
-                  for record in struct.iter_unpack("<6Q", index.read_bytes())}
-        self.assertIn(2**64 - 2, places)
+        # A snapshot has got the bad page: its data file shares it.
+        self.assertErrno(errno.EIO,
+                         lambda: [one.read_bytes() for one in self.store.glob("snapshots/*/data")])
         self.mount = self.world.mount(self.store, "m")
         self.assert_has_files(self.mount.path)
         run(PLUMERIA, "scrub", self.mount.path)
@@ -125,6 +123,12 @@ class BadPages(harness.Case):
             self.assertEqual([name for name in self.files if f"(/{name})" in said],
                              ["victim", "large"])
         self.assert_has_files(copy, "victim", "large")
+
+        # Neither the overwrite nor the deletion has made the errors permanent.
+        self.mount.umount()
+        for name, at in ("victim", PAGE), ("large", 50 * PAGE):
+            self.decay(bytes([in_old[name][at] ^ 1]) + in_old[name][at + 1:at + PAGE])
+        self.assert_has_files(self.world.mount(self.store, "m") / ".snapshots/old")
 
     def test_a_spent_page_of_a_log_stops_neither_its_replay_nor_its_writer(self):
         for number in range(20):

@@ -110,13 +110,14 @@ class LostFiles(harness.Case):
         self.assertEqual(self.send(store, "old", copy), 0)
         self.harm(copy, False, 5000)
         mount = self.world.mount(store, "m")
-        for name, mode, expected in ("longer", "ab", ["/large"]), ("rewritten", "r+b", []):
-            with open(mount / "large", mode) as file:
-                file.write(os.urandom(2 * SIZES["large"] if expected == [] else 100))
-            run(PLUMERIA, "snapshot", "create", mount.path, name)
-            self.assertEqual(self.send(mount.path, name, copy, "--since",
-                                       "old" if expected else "longer"), 0)
-            self.assertEqual(self.unreadable(copy), expected)
+        with open(mount / "large", "ab") as file:
+            file.write(os.urandom(100))
+        run(PLUMERIA, "snapshot", "create", mount.path, "longer")
+        done = run("bash", "-c", '"$0" snapshot send "$1" longer --since old | "$0" snapshot '
+                   'receive "$2"', PLUMERIA, mount.path, copy, check=False)
+        self.assertNotEqual(done.returncode, 0)
+        self.assertIn("has lost data", done.stderr)
+        self.assertEqual(self.unreadable(copy), ["/large"])
 
     @harness.not_on_a_pool("the host's files")
     def test_a_sparse_copy_of_a_store_lacks_nothing(self):
