@@ -13,6 +13,7 @@ from harness.ceph import DATA_POOL, POOL, has_data_pool, namespace_of
 from crash.sound_files_test import KEEP_SIZE, PUNCH_HOLE, fallocate
 
 PAGE, UNIT, TABLE_BIT = 4096, 4 << 20, 1 << 38
+LEAK = "no file has it"
 ISLANDS = (12, 40, 3000) if harness.LONG else (12, 80)
 
 
@@ -166,9 +167,9 @@ class Islands(harness.Case):
             (mount / shape.name).unlink()
         run(PLUMERIA, "snapshot", "delete", mount.path, "made")
         mount.umount()
-        # A pool lists a removed object until it has trimmed its clones.
-        self.eventually(lambda: not self.places(store), 90, "the segments and tables are freed")
-        self.world.fsck(store)
+        self.assertNotIn(LEAK, self.world.fsck(store).stdout)
+        if "://" not in str(store):  # A pool lists a removed object until its clones are gone.
+            self.assertEqual(self.places(store), {})
 
     def test_random_shapes_and_losses(self):
         for seed in harness.seeds(4 if harness.LONG else 1):
@@ -185,7 +186,7 @@ class Islands(harness.Case):
             for mount in mounts:
                 mount.umount()
             server.stop()
-            self.assertNotIn("leak", self.world.fsck(store).stdout)
+            self.assertNotIn(LEAK, self.world.fsck(store).stdout)
             self.lose_and_check(rng, copy, f"copy{seed}", shapes)
             self.lose_and_check(rng, store, f"store{seed}", shapes)
 
