@@ -8,9 +8,9 @@ import os
 import random
 
 import harness
+from crash.sound_files_test import KEEP_SIZE, PUNCH_HOLE, fallocate
 from harness import PLUMERIA, run
 from harness.ceph import DATA_POOL, POOL, has_data_pool, namespace_of
-from crash.sound_files_test import KEEP_SIZE, PUNCH_HOLE, fallocate
 
 PAGE, UNIT, TABLE_BIT = 4096, 4 << 20, 1 << 38
 LEAK = "no file has it"
