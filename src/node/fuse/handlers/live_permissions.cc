@@ -180,11 +180,16 @@ Task<Result<LivePermissions::File>> LivePermissions::find_in(File directory, std
   co_return found.attributes;
 }
 
-// Empty if the directory has no entry for the inode.
+// Empty if the directory has no entry for the inode. Of a live one only the beginning is searched,
+// or else to read many renamed files would take quadratic time.
 Task<Result<std::string>> LivePermissions::name_in(fs::InodeNumber directory,
                                                    fs::InodeNumber inode) {
   constexpr std::size_t batch = 256;
-  for (std::uint64_t cookie = 0;;) {
+  constexpr std::size_t live_entries_max = 4096;
+  for (std::uint64_t cookie = 0, searched = 0;; searched += batch) {
+    if (searched >= live_entries_max && !snapdir::is_in_snapshots(directory)) {
+      co_return std::string();
+    }
     CO_TRY_STATUS(co_await take_step());
     CO_TRY(const auto listing, co_await operations_.readdir(directory, cookie, batch, false));
     if (listing.value.empty()) co_return std::string();
