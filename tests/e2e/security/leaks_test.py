@@ -341,6 +341,8 @@ class Leaks(harness.Case):
                 self.findings[f"leak in {place}"].append(source)
         for place, sign in (("commands", b"lease"), ("sockets", b"lease"), ("dashboard", b"HTTP"),
                             ("metrics", b"plumeria_quota"), ("status attribute", b"lease")):
+            if place == "sockets" and harness.ON_A_POOL:
+                continue  # Its coordinator answers nobody who lacks the store's keys.
             self.assertTrue(any(sign in data for (at, _), data in found.items() if at == place),
                             f"the stranger has reached the {place}")
         found = search(*self.places(self.dashboard))

@@ -34,31 +34,30 @@ bool grants_in_any_case(const fs::Acl& acl, const fs::Attributes& file, const fs
 // Only file handles ask for "." and "..", and they pass no directories among the live files either.
 Task<Status> LivePermissions::check_lookup(fs::InodeNumber parent, std::string name) {
   if (name == "." || name == "..") co_return Status();
-  CO_TRY(const fs::Attributes old_parent, co_await attributes_of(parent));
   CO_TRY(const auto found, co_await operations_.lookup(parent, name));
-  const bool is_owner = found.attributes.value_or(old_parent).uid == caller_.uid;
-  CO_TRY_STATUS(co_await check_path(old_parent, X_OK, is_owner));
-  if (is_owner || !found.attributes) co_return Status();
+  if (!found.attributes) co_return co_await check_access(parent, X_OK);
+  if (found.attributes->uid == caller_.uid) co_return Status();
+  CO_TRY(const fs::Attributes old_parent, co_await attributes_of(parent));
+  CO_TRY_STATUS(co_await check_path(old_parent, X_OK));
   co_return co_await check_name(old_parent, std::move(name), *found.attributes);
 }
 
 Task<Status> LivePermissions::check_access(fs::InodeNumber inode, std::uint32_t wanted) {
   CO_TRY(const fs::Attributes old, co_await attributes_of(inode));
-  co_return co_await check_path(old, wanted, old.uid == caller_.uid);
+  if (old.uid == caller_.uid) co_return Status();
+  co_return co_await check_path(old, wanted);
 }
 
 // Checks `old` and, if it is a directory, all above it, because a path may begin at a working
-// directory. The caller's own directories do not keep it from a file that it owns (`is_owner`).
-Task<Status> LivePermissions::check_path(fs::Attributes old, std::uint32_t wanted, bool is_owner) {
+// directory.
+Task<Status> LivePermissions::check_path(fs::Attributes old, std::uint32_t wanted) {
   for (;; wanted = X_OK) {
     const fs::InodeNumber number = SnapshotInode::of(old.inode).inode;
     const bool is_last = !S_ISDIR(old.mode) || number == root_ || number == fs::root_inode;
-    if (!is_owner || old.uid != caller_.uid) {
-      CO_TRY(const File live, co_await live_file_of(old));
-      if (live) CO_TRY_STATUS(co_await check_file(*live, wanted, old));
-      if (live && !is_last && live->parent != SnapshotInode::of(old.parent).inode) {
-        CO_TRY_STATUS(co_await check_live_path(live->parent));
-      }
+    CO_TRY(const File live, co_await live_file_of(old));
+    if (live) CO_TRY_STATUS(co_await check_file(*live, wanted, old));
+    if (live && !is_last && live->parent != SnapshotInode::of(old.parent).inode) {
+      CO_TRY_STATUS(co_await check_live_path(live->parent));
     }
     if (is_last) co_return Status();
     CO_TRY_STATUS(co_await take_step());

@@ -32,7 +32,7 @@ class LivePermissions {
  private:
   using File = std::optional<fs::Attributes>;
 
-  Task<Status> check_path(fs::Attributes old, std::uint32_t wanted, bool is_owner);
+  Task<Status> check_path(fs::Attributes old, std::uint32_t wanted);
   Task<Status> check_live_path(fs::InodeNumber directory);
   Task<Status> check_name(fs::Attributes old_parent, std::string name, fs::Attributes old);
   Task<Result<File>> directory_in_place_of(fs::Attributes old);
