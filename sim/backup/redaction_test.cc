@@ -6,6 +6,7 @@
 #include <set>
 #include <tuple>
 
+#include "schema/format/alloc_group.h"
 #include "sim/backup/test_stores.h"
 #include "sim/checkers/quota_usage.h"
 #include "sim/world/by_tier.h"
@@ -206,6 +207,34 @@ TEST_P(Redaction, StreamsHaveNoOtherMarksThanTheirSnapshots) {
     EXPECT_THAT(copy.findings(), IsEmpty());
   }
   EXPECT_GT(leaks_of_whole_streams, 0u);
+}
+
+// A mount that dies after it has punched a hole leaves the inode as it was.
+TEST_P(Redaction, AHoleThatComesWithoutItsInodeCostsNoOtherData) {
+  Cluster cluster({.store = from, .mounts = 1});
+  cluster.start();
+  ASSERT_TRUE(cluster.run(0, write_file(&cluster.kernel(0), "large", filled(300'000, 5))));
+  ASSERT_TRUE(cluster.run(0, cluster.mount(0).create_snapshot("before")));
+  disk::VirtualDisk& disk = cluster.inspection();
+  const auto run = [&](auto task) {
+    return cluster.simulation().run(cluster.inspector(), std::move(task));
+  };
+  const auto send = [&](const std::string& name, const std::string& since) {
+    return stream_from(cluster.inspector(), disk, name, since).value();
+  };
+
+  const lock::LeaseNumber lease{1000};
+  ASSERT_TRUE(run(disk.admit(lease)));
+  ASSERT_TRUE(run(
+      disk.discard({disk::Segment{format::make_data_segment(0, 0)}, 32 * 4096}, 2 * 4096, lease)));
+  ASSERT_TRUE(cluster.run(0, cluster.mount(0).create_snapshot("after")));
+  TestStore copy(to), control(to);
+  ASSERT_EQ(complaint(copy.receive(send("before", ""))), "");
+  const std::string before = copy.tree();
+  ASSERT_EQ(complaint(copy.receive(send("after", "before"))), "");
+  ASSERT_EQ(complaint(control.receive(send("after", ""))), "");
+  EXPECT_NE(control.tree(), before);
+  EXPECT_EQ(copy.tree(), control.tree());
 }
 
 TEST_P(Redaction, AStreamOfRelease13DoesNotBuildOnOneThatLeftBytesOut) {

@@ -95,7 +95,10 @@ Task<Status> redact_account(Image& image, format::BlockId id, MutableByteView bl
     const std::uint64_t offset = geometry.offset(format::inode_block(account.root));
     const disk::SegmentRange place{all_inodes.segment, offset, offset + geometry.inode_size};
     CO_TRY(const Bytes root, co_await image.read(place));
-    if (format::InodeView(root).links() > 0) co_return Status();
+    const format::InodeView inode(root);  // Another file may have the number by now.
+    if (inode.links() > 0 && inode.is_directory() && raw(inode.quota_id()) == id.number) {
+      co_return Status();
+    }
   }
   account.path.clear();
   format::set_account(block, format::QuotaId{id.number}, account);
@@ -155,7 +158,13 @@ Task<Result<std::vector<Difference>>> Redaction::differences_from(Image& base) {
   CO_TRY(const Ranges listed, co_await listed_segments(world_.executor, base, orphan_lists));
   more = without(united(std::move(more), listed), changed);
 
-  CO_TRY(const bool is_known, co_await are_owners_known(united(more, data), orphan_lists));
+  // A segment in which only holes have appeared would be removed unless its owner is known.
+  Ranges places = more;
+  for (const Difference& one : all) {
+    if (!one.is_hole || format::is_data_segment(raw(one.range.segment)))
+      places.push_back(one.range);
+  }
+  CO_TRY(const bool is_known, co_await are_owners_known(joined(std::move(places)), orphan_lists));
   if (!is_known) CO_TRY_STATUS(co_await survey_all());
 
   changed = united(std::move(changed), more);
