@@ -195,7 +195,7 @@ TEST_F(Connect, IdleTimeoutRisesAndFallsUnlessTheUserHasSetIt) {
 class BusyOsd : public Connect {
  protected:
   BusyOsd() {
-    inject("duration 9");  // twice for each request
+    inject("duration 6");  // at three places on the way of each request
     inject("probability 1");
   }
   ~BusyOsd() override { inject("probability 0"); }
