@@ -95,6 +95,8 @@ class Lease(wire.Client):
 
 @harness.not_on_a_pool("the client speaks without TLS")
 class Bounds(harness.Case):
+    seconds = 900 if os.environ.get("PLUMERIA_LONG") else 240
+
     def setUp(self):
         super().setUp()
         self.server = self.world.serve(self.world.mkfs(), lease=600)
