@@ -56,10 +56,9 @@ target_compile_options(plumeria_options INTERFACE -ffile-prefix-map=${CMAKE_SOUR
 if(CMAKE_UNITY_BUILD)
   # GCC takes each source that is included for a header.
   target_compile_options(plumeria_options INTERFACE -Wno-subobject-linkage)
-else()
-  # The hash maps of Debian 12's Abseil need this header, and may be a source's first include.
-  target_compile_options(plumeria_options INTERFACE "SHELL:-include cstdint")
 endif()
+# The hash maps of Debian 12's Abseil need this header, and may be a source's first include.
+target_compile_options(plumeria_options INTERFACE "SHELL:-include cstdint")
 target_include_directories(plumeria_options INTERFACE ${CMAKE_SOURCE_DIR}/src ${CMAKE_SOURCE_DIR})
 if(PLUMERIA_SANITIZE)
   target_compile_options(plumeria_options INTERFACE -fsanitize=${PLUMERIA_SANITIZE}
