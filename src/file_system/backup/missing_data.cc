@@ -223,7 +223,9 @@ Task<Result<std::vector<Change>>> find_missing_ends(World world, disk::VirtualDi
   CO_TRY(lost, co_await still_lost(world, present, geometry, inodes, std::move(lost)));
   const SharedBytes zero{Bytes(1)};
   for (const disk::SegmentRange& range : missing) {
-    if (!clipped(lost, range).empty()) continue;
+    // A host file with a loss may have been removed, with the ranges that were sound.
+    const disk::SegmentRange file{range.segment, 0, disk::segment_limit};
+    if (!clipped(lost, disk.traits().is_write_through ? range : file).empty()) continue;
     ends.push_back({{range.segment, range.end - 1, range.end}, zero});
   }
   const Ranges evident = joined(missing);

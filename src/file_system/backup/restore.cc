@@ -169,18 +169,20 @@ Task<Status> Restore::carry_out() {
   co_return co_await writes_.finish(status);
 }
 
-// Changes the plan of a rollback so that it removes each host file that is too short in the
-// snapshot. A snapshot of a directory store shares its unchanged bytes with the live host file. If
-// that file was cut, a write behind its end would lengthen it again, and the lost bytes would then
-// read as zeros in the snapshot too.
+// Changes the plan of a rollback so that each host file that is too short in the snapshot ends
+// where its loss begins. A snapshot of a directory store shares its unchanged bytes with the live
+// host file. If that file was cut, a write behind its end would lengthen it again, and the lost
+// bytes would then read as zeros in the snapshot too.
 Task<Status> Restore::give_up_short_files() {
   if (goal_.snapshot == nullptr || disk_.traits().is_write_through) co_return Status();
   CO_TRY(const std::vector<disk::SegmentRange> lost,
          co_await find_short_files(world_, disk_, *goal_.snapshot));
   for (const disk::SegmentRange& range : lost) {
-    std::erase_if(plan_.writes,
-                  [&](const auto& one) { return one.range.segment == range.segment; });
-    plan_.holes.push_back({range.segment, 0, disk::segment_limit});
+    for (Plan::Write& one : plan_.writes) {
+      if (one.range.segment == range.segment) one.range.end = std::min(one.range.end, range.offset);
+    }
+    std::erase_if(plan_.writes, [](const auto& one) { return one.range.end <= one.range.offset; });
+    plan_.holes.push_back({range.segment, range.offset, disk::segment_limit});
   }
   co_return Status();
 }

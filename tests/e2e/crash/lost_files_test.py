@@ -104,6 +104,25 @@ class LostFiles(harness.Case):
             run(PLUMERIA, "snapshot", "rollback", store, "old")
             self.assertEqual(self.unreadable(store), ["/large"])
 
+    @harness.not_on_a_pool("the host's files")
+    def test_a_rollback_keeps_the_islands_before_a_cut(self):
+        store, island = self.world.mkfs("store", "--log-size", "1M"), os.urandom(100_000)
+        offsets = 0, 5 << 20, 20 << 20, 40 << 20
+        mount = self.world.mount(store, "m")
+        with open(mount / "sparse", "wb", buffering=0) as file:
+            for offset in offsets:
+                os.pwrite(file.fileno(), island, offset)
+            run(PLUMERIA, "snapshot", "create", mount.path, "old")
+            for offset in offsets[1::2]:
+                os.pwrite(file.fileno(), b"x" * len(island), offset)
+        mount.umount()
+        self.harm(store, False, 10 << 20)
+        run(PLUMERIA, "snapshot", "rollback", store, "old")
+        file = self.open(self.world.mount(store, "m") / "sparse", os.O_RDONLY)
+        for offset in offsets[:2]:
+            self.assertEqual(os.pread(file, len(island), offset), island)
+        self.assertErrno(errno.EIO, os.pread, file, len(island), offsets[2])
+
     @harness.not_on_a_pool("the copy is a directory")
     def test_an_increment_keeps_a_loss_of_the_copy_in_sight(self):
         store, copy = self.make_store("store"), self.world.directory / "copy"
