@@ -75,8 +75,9 @@ class Expiry(harness.Case):
                  "TLS: the client's certificate (node7) has expired"),
                 (self.disk1 / "node.crt", "TLS: the server's certificate (disk1) has expired",
                  "TLS: this machine's certificate has expired"),
-                (self.node7 / "ca.crt", "TLS: the authority of the server's certificate (disk1) "
-                 "has expired", "give it the authority's renewed ca.crt"),
+                (self.node7 / "ca.crt",
+                 "TLS: the authority of the server's certificate (disk1) has expired",
+                 "give it the authority's renewed ca.crt"),
                 (self.disk1 / "ca.crt", "give it the authority's renewed ca.crt",
                  "TLS: the authority of the client's certificate (node7) has expired")):
             valid = path.read_text()
@@ -87,7 +88,7 @@ class Expiry(harness.Case):
                 self.assertEqual(done.returncode, 5, done.stderr)
                 self.assertIn(at_client, done.stderr, words)
                 self.assertNotIn("running there", done.stderr)
-            self.eventually(lambda: at_server in self.server.messages(), 20, at_server)
+            self.eventually(lambda text=at_server: text in self.server.messages(), 20, at_server)
             path.write_text(valid)
             self.eventually(lambda: self.command("status").returncode == 0, 20, "it heals")
 
