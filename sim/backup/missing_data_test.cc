@@ -90,6 +90,31 @@ class LossyStore {
   }
 };
 
+// Each object costs a request, which tells whether it was cut. The times are simulated.
+TEST(MissingData, FsckAsksAPoolForManyObjectsAtOnce) {
+  constexpr int files = 400;
+  LossyStore store(StoreKind::pool);
+  const auto time_of = [&](const auto& work) {
+    const TimePoint began = store.world().clock.now();
+    work();
+    return store.world().clock.now() - began;
+  };
+  const auto check = [&] { EXPECT_EQ(store.findings(), ""); };
+  const Duration before = time_of(check);
+  store.cluster.start();
+  for (int i = 0; i < files; ++i) {
+    auto writing = write_file(&store.cluster.kernel(0), std::to_string(i), filled(1, 1), 70'000);
+    ASSERT_TRUE(store.cluster.run(0, std::move(writing)));
+  }
+  store.snapshot("full");
+  const Duration one_by_one = time_of([&] {
+    for (int i = 0; i < files; ++i) {
+      ASSERT_TRUE(store.run(store.cluster.inspection().read({first_data_segment, 0}, 1)));
+    }
+  });
+  EXPECT_LT(time_of(check) - before, one_by_one / 4);
+}
+
 TEST(MissingData, LostIndexObjectStopsSendsUntilItIsRepaired) {
   for (const ObjectId index :
        {ObjectId::span(first_data_segment, 0), ObjectId::group_of(first_data_segment),
