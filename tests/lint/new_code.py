@@ -63,7 +63,7 @@ def digest(path):
 def tidy_output(root, name, flags):
     """What clang-tidy says about one file and all that it includes, from memory if possible."""
     command = [tidy.TIDY, "--quiet", "--config-file=.clang-tidy", "--header-filter=.*", name, "--",
-               *flags, "-Iinclude", "-include", "cstdint", "-w", "-x", "c++"]
+               *flags, "-Iinclude", "-w", "-x", "c++"]
     record = root / RESULTS / f"{name}.json"
     if record.exists():
         known = json.loads(record.read_text())

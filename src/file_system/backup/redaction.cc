@@ -245,7 +245,8 @@ Task<Result<bool>> Redaction::are_owners_known(Ranges places, Ranges orphan_list
   CO_TRY(const Ranges listed, co_await listed_segments(world_.executor, image_, orphan_lists));
   CO_TRY(segments, co_await list_extents(world_.executor, image_,
                                          without(joined(std::move(segments)), listed)));
-  co_return segments.empty();
+  const bool have_no_data = segments.empty();
+  co_return have_no_data;
 }
 
 // ---- What is in use ----

@@ -14,7 +14,9 @@ namespace {
 std::string inverse(const std::string& shown) {
   std::string bytes;
   for (std::size_t at = 0; at < shown.size(); ++at) {
-    if (shown[at] != '\\' || shown.at(++at) == '\\') {
+    const bool is_escape = shown[at] == '\\';
+    if (is_escape) ++at;
+    if (!is_escape || shown.at(at) == '\\') {
       bytes += shown[at];
     } else {
       bytes += static_cast<char>(std::stoi(shown.substr(at + 1, 2), nullptr, 16));
