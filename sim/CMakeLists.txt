@@ -259,6 +259,9 @@ foreach(store disk pool)
   add_program_test(NAME sim.living_${store}_more COMMAND ${living} --store ${store} --seeds 11-60
     TIER full LABELS sim TIMEOUT 900 BUILDS plumeria-sim)
 endforeach()
+# The redo of a preallocation under a quota meets a file that was cut later.
+add_program_test(NAME sim.living_preallocation COMMAND ${living} --store pool --seed 860562965
+  LABELS sim BUILDS plumeria-sim)
 # An older copy of the store is served while mounts and lock servers wait.
 add_program_test(NAME sim.rollback COMMAND plumeria-sim --quiet --fault rollback --seeds 1-40
   LABELS sim TIMEOUT 900 COST 30 BUILDS plumeria-sim)
