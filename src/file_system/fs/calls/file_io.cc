@@ -496,8 +496,8 @@ Status FileIo::cover_preallocation(const BlockRef& block, std::uint64_t offset,
   if (is_too_big(offset, length)) return {};
   const std::uint64_t size = files_.view(block.bytes()).size(), end = offset + length;
   // A redo can meet the size to which a later call has cut the file, and repeats that call too.
-  if (is_in_tree && keeps_size && end > page_up(size) && !lease_.is_redoing()) {
-    return fail(Errc::not_supported);
+  if (is_in_tree && keeps_size && end > page_up(size)) {
+    return lease_.is_redoing() ? Status() : fail(Errc::not_supported);
   }
   // Outside a tree this releases what was reserved before the file left one.
   return demand.cover_growth(block, size, end) ? Status() : fail(Errc::needs_share);
